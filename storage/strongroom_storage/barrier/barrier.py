@@ -166,8 +166,7 @@ class Barrier:
         self._transactions += 1
         self._unsettled += 1
         writer = self._transactions
-        for key, value in writes.items():
-            self.in_flight.set(key, value, writer)
+        self.in_flight.add(writes, writer)
         committed.on_settled(partial(self._settle, committed, list(writes), writer, decoded))
         return committed
 
