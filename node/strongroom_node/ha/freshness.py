@@ -7,6 +7,7 @@ a CRC-32: who forges an index only makes a read wait, and be refused.
 import base64
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final
 from zlib import crc32
 
@@ -30,8 +31,9 @@ class Wanted:
 _NOTHING: Final = Wanted()
 
 
+@lru_cache(maxsize=1)
 def write_index(cluster_id: str, index: int) -> str:
-    """The header's value for a write."""
+    """The header's value for a write. Writes that were committed together have the same."""
     state = f"v1:{cluster_id}:{index}:0"
     return base64.b64encode(f"{state}:{crc32(state.encode()):08x}".encode()).decode()
 

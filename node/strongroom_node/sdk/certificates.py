@@ -5,12 +5,13 @@ import re
 import ssl
 from typing import Final, NamedTuple
 
+import pybase64
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_public_key
 
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
+from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 
 UNREADABLE: Final = (
     ValueError,
@@ -38,9 +39,7 @@ class Block(NamedTuple):
 
 def pem(label: str, der: bytes) -> str:
     """PEM (RFC 7468) without a line break at its end."""
-    text = encode_base64(der)
-    lines = [text[at : at + 64] for at in range(0, len(text), 64)]
-    return "\n".join([f"-----BEGIN {label}-----", *lines, f"-----END {label}-----"])
+    return f"-----BEGIN {label}-----\n{pybase64.b64encode_as_string(der, wrapcol=64)}\n-----END {label}-----"
 
 
 def pem_blocks(text: str) -> list[Block]:

@@ -147,11 +147,8 @@ class Request(Call):
         value = self.fields.get(name)
         if value is not None:
             return value
-        if self.declaration is not None and (declared := self.declaration.fields.get(name)) is not None:
-            made = declared.default_value()
-            if made is not None:
-                return made
-        return default
+        declared = None if self.declaration is None else self.declaration.fields.get(name)
+        return default if declared is None or declared.default is None else declared.default_value()
 
     def header(self, name: str) -> str:
         """A header that the mount may see; empty if it was not sent, or holds the caller's token."""
