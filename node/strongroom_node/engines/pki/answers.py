@@ -25,9 +25,13 @@ def check_format(form: str) -> str:
     return form
 
 
-def chain_of(engine: PKIEngine, issuer: OpenIssuer, *, without_roots: bool = False) -> list[str]:
+def chain_of(engine: PKIEngine, issuer: OpenIssuer) -> list[str]:
     """The certificates from an issuer up to its root, in PEM."""
-    way = engine.way(issuer)
+    return texts_of(engine.way(issuer))
+
+
+def texts_of(way: Sequence[OpenIssuer], *, without_roots: bool = False) -> list[str]:
+    """The certificates of issuers, in PEM."""
     return [each.text for each in way if not (without_roots and each.certificate.subject == each.certificate.issuer)]
 
 

@@ -1,22 +1,22 @@
 """What callers ask for, in a request or in a CSR, brought into the one form that `decide` takes."""
 
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import msgspec
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat import asn1
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID, SignatureAlgorithmOID
+from cryptography.x509.oid import ExtensionOID, NameOID, SignatureAlgorithmOID
 
 from strongroom_node.engines.pki import der
 from strongroom_node.engines.pki.constraints import Asked
 from strongroom_node.engines.pki.contents import CSR
 from strongroom_node.engines.pki.engine import PKIEngine
-from strongroom_node.engines.pki.keypair import HASHES, Public, family, kind_of, public_as_written
+from strongroom_node.engines.pki.keypair import HASHES, kind_of, public_as_written
 from strongroom_node.engines.pki.lifetimes import Wish
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.together import Together
+from strongroom_node.engines.pki.together import Steps
 from strongroom_node.sdk.certificates import UNREADABLE, pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
@@ -31,7 +31,6 @@ _ECDSA: Final = {
     SignatureAlgorithmOID.ECDSA_WITH_SHA384: ec.ECDSA(HASHES[384]),
     SignatureAlgorithmOID.ECDSA_WITH_SHA512: ec.ECDSA(HASHES[512]),
 }
-_NAME_KINDS: Final = (x509.DNSName, x509.RFC822Name, x509.IPAddress, x509.UniformResourceIdentifier, x509.OtherName)
 
 FIELDS: Final[dict[str, Field]] = {
     "common_name": Text("Common name of the subject, and one of the alternative names if it is a host or an address."),
@@ -59,25 +58,20 @@ def pem_text(request: Request, field: str, what: str) -> str:
     return text
 
 
-async def read_csr(together: Together, text: str) -> CSR:
+def read_csr(text: str) -> Steps[CSR]:
     """A CSR whose sender has the key. Raises BadRequest."""
-    if not text:
-        raise BadRequest('"csr" is empty')
-    if len(text) > CSR_BYTES_MAX:
-        raise BadRequest(f"the csr is larger than {CSR_BYTES_MAX} bytes")
+    data = _csr_der(text)
     try:
-        blocks = pem_blocks(text)
-    except ValueError:
-        blocks = []
-    if not blocks:
-        raise BadRequest("csr contains no data")
-    try:
-        csr = x509.load_der_x509_csr(blocks[0].der)
-        public = cast("Public", csr.public_key())
-        signed, *_ = der.elements(blocks[0].der)  # the library would write it anew
-        _, _, key, *_ = der.elements(signed)
-        made = CSR(csr.subject, csr.extensions, public, public_as_written(public, key))
-        is_signed = await together.run(_is_signed, csr, public, signed)
+        csr = x509.load_der_x509_csr(data)
+        signed = der.part(data, 0)  # the library would write it anew
+        written = der.part(signed, 2)
+        yield
+        public: Any = csr.public_key()
+        kind = kind_of(public)
+        yield
+        made = CSR(csr.subject, csr.extensions, kind, public_as_written(public, kind, written))
+        yield
+        is_signed = _is_signed(csr, public if kind.type == "ec" else None, signed)
     except UNREADABLE as error:
         raise BadRequest(f"certificate request could not be parsed: {str(error)[:200]}") from None
     if not is_signed:
@@ -85,13 +79,24 @@ async def read_csr(together: Together, text: str) -> CSR:
     return made
 
 
-def _is_signed(csr: x509.CertificateSigningRequest, public: Public, signed: bytes) -> bool:
+def _csr_der(text: str) -> bytes:
+    if not text:
+        raise BadRequest('"csr" is empty')
+    if len(text) > CSR_BYTES_MAX:
+        raise BadRequest(f"the csr is larger than {CSR_BYTES_MAX} bytes")
+    try:
+        return pem_blocks(text)[0].der
+    except (ValueError, IndexError):
+        raise BadRequest("csr contains no data") from None
+
+
+def _is_signed(csr: x509.CertificateSigningRequest, elliptic: ec.EllipticCurvePublicKey | None, signed: bytes) -> bool:
     """Whether the sender has the key. The library would read an elliptic one again, for a fifth of the whole price."""
     way = _ECDSA.get(csr.signature_algorithm_oid)
-    if way is None or family(public) != "ec":
+    if way is None or elliptic is None:
         return csr.is_signature_valid
     try:
-        cast("ec.EllipticCurvePublicKey", public).verify(csr.signature, signed, way)
+        elliptic.verify(csr.signature, signed, way)
     except InvalidSignature:
         return False
     return True
@@ -99,36 +104,37 @@ def _is_signed(csr: x509.CertificateSigningRequest, public: Public, signed: byte
 
 def asked_for(request: Request, role: Role, csr: CSR | None = None) -> Asked:
     """What a request asks for. Raises BadRequest."""
-    asked = request.fields  # none of these has a default
-    given: dict[str, Any] = {
-        "common_name": str(asked.get("common_name") or ""),
-        "serial_number": str(asked.get("serial_number") or ""),
-        "user_ids": tuple(asked.get("user_ids") or ()),
-        "exclude_common_name": bool(asked.get("exclude_cn_from_sans")),
-        "times": Wish(
-            int(asked.get("ttl") or 0), str(asked.get("not_before") or ""), str(asked.get("not_after") or "")
-        ),
-    }
-    others = tuple(asked.get("other_sans") or ())
+    given = request.fields  # none of these has a default
+    common_name, serial_number = given.get("common_name") or "", given.get("serial_number") or ""
+    user_ids = given.get("user_ids") or ()
     if csr is not None:
-        given["key"] = kind_of(csr.public)
         written = _subject_of(csr)
         if role.use_csr_common_name and NameOID.COMMON_NAME in written:
-            given["common_name"] = written[NameOID.COMMON_NAME][-1] or given["common_name"]
-        if NameOID.SERIAL_NUMBER in written:
-            given["serial_number"] = given["serial_number"] or written[NameOID.SERIAL_NUMBER][-1]
-        given["user_ids"] = given["user_ids"] or tuple(written.get(NameOID.USER_ID, ()))
-        if role.use_csr_sans:
-            names = alternative_names(csr)
-            return Asked(**given, **names | {"others": (*others, *names["others"])}, source="CSR")
-    alternative = str(asked.get("alt_names") or "").split(",")
+            common_name = written[NameOID.COMMON_NAME][-1] or common_name
+        if not serial_number and NameOID.SERIAL_NUMBER in written:
+            serial_number = written[NameOID.SERIAL_NUMBER][-1]
+        user_ids = user_ids or written.get(NameOID.USER_ID, ())
+    names = alternative_names(csr) if csr is not None and role.use_csr_sans else _given_names(given)
     return Asked(
-        **given,
-        names=tuple(dict.fromkeys(name.strip() for name in alternative if name.strip())),
-        others=others,
-        addresses=tuple(asked.get("ip_sans") or ()),
-        uris=tuple(asked.get("uri_sans") or ()),
+        common_name=common_name,
+        serial_number=serial_number,
+        names=names.names,
+        others=(*(given.get("other_sans") or ()), *names.others),
+        addresses=names.addresses,
+        uris=names.uris,
+        user_ids=tuple(user_ids),
+        times=Wish(int(given.get("ttl") or 0), given.get("not_before") or "", given.get("not_after") or ""),
+        key=None if csr is None else csr.kind,
+        exclude_common_name=bool(given.get("exclude_cn_from_sans")),
+        source=names.source,
     )
+
+
+def _given_names(given: dict[str, Any]) -> Asked:
+    """The alternative names of a request that those of a CSR may take the place of."""
+    names = filter(None, map(str.strip, (given.get("alt_names") or "").split(",")))
+    addresses, uris = given.get("ip_sans") or (), given.get("uri_sans") or ()
+    return Asked(names=tuple(dict.fromkeys(names)), addresses=tuple(addresses), uris=tuple(uris))
 
 
 def _subject_of(csr: CSR) -> dict[x509.ObjectIdentifier, list[str]]:
@@ -139,22 +145,27 @@ def _subject_of(csr: CSR) -> dict[x509.ObjectIdentifier, list[str]]:
     return found
 
 
-def alternative_names(csr: CSR) -> dict[str, Any]:
-    """The alternative names of a CSR, by kind. Raises BadRequest for a kind that nothing here looks at."""
-    if not len(csr.extensions):
-        return {"others": ()}
-    found: dict[type[x509.GeneralName], list[Any]] = {kind: [] for kind in _NAME_KINDS}
+def alternative_names(csr: CSR) -> Asked:
+    """The alternative names of a CSR. Raises BadRequest for a kind that nothing here looks at."""
+    names: list[str] = []
+    emails, addresses, uris, others = [], [], [], []
     for extension in csr.extensions:
-        for each in extension.value if isinstance(extension.value, x509.SubjectAlternativeName) else ():
-            if type(each) not in found:
+        for each in extension.value if extension.oid == ExtensionOID.SUBJECT_ALTERNATIVE_NAME else ():
+            if type(each) is x509.DNSName:
+                names.append(each.value)
+            elif type(each) is x509.RFC822Name:
+                emails.append(each.value)
+            elif type(each) is x509.IPAddress:
+                addresses.append(str(each.value))
+            elif type(each) is x509.UniformResourceIdentifier:
+                uris.append(each.value)
+            elif type(each) is x509.OtherName:
+                others.append(_read_other_name(each))
+            else:
                 raise BadRequest(f"the CSR has an alternative name of a kind that is not issued: {type(each).__name__}")
-            found[type(each)].append(each)
-    return {
-        "names": tuple(each.value for each in (*found[x509.DNSName], *found[x509.RFC822Name])),
-        "addresses": tuple(str(each.value) for each in found[x509.IPAddress]),
-        "uris": tuple(each.value for each in found[x509.UniformResourceIdentifier]),
-        "others": tuple(map(_read_other_name, found[x509.OtherName])),
-    }
+    return Asked(
+        names=(*names, *emails), addresses=tuple(addresses), uris=tuple(uris), others=tuple(others), source="CSR"
+    )
 
 
 def _read_other_name(name: x509.OtherName) -> str:
@@ -175,6 +186,8 @@ def filled_role(engine: PKIEngine, request: Request, role: Role) -> Role:
     A value is part of a pattern then. Callers may choose theirs, so one with a * does not count, unless the role's
     author wants that.
     """
+    if not (role.allowed_domains_template or role.allowed_uri_sans_template):
+        return role
     entity = "" if request.auth is None else request.auth.entity_id
     refused = "" if role.allow_globs_in_identity_templates else _GLOB
     changes = {}
@@ -185,4 +198,4 @@ def filled_role(engine: PKIEngine, request: Request, role: Role) -> Role:
         if is_templated:
             texts = (engine.system.fill_template(text, entity, refused) for text in getattr(role, field))
             changes[field] = tuple(text for text in texts if text)
-    return msgspec.structs.replace(role, **changes) if changes else role
+    return msgspec.structs.replace(role, **changes)

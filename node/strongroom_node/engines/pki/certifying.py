@@ -1,62 +1,67 @@
 """The one way from a decision to a certificate."""
 
-from ipaddress import ip_address
+import msgspec
 
 from strongroom_node.engines.pki.addresses import addresses_of
 from strongroom_node.engines.pki.constraints import Allowed
-from strongroom_node.engines.pki.contents import CSR, Contents, leaf_contents
-from strongroom_node.engines.pki.engine import ISSUING, PKIEngine, open_issuer
-from strongroom_node.engines.pki.inventory import found_by, put_certificate
-from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.contents import CSR, leaf_contents
+from strongroom_node.engines.pki.engine import ISSUING, OpenIssuer, PKIEngine, open_issuer
+from strongroom_node.engines.pki.inventory import entries_of, found_by, put_certificate
+from strongroom_node.engines.pki.records import Addresses, Role
 from strongroom_node.engines.pki.serials import new_serial
-from strongroom_node.engines.pki.signing import Issued, Signer, SigningWay, is_slow, sign
+from strongroom_node.engines.pki.signing import Issued, Signer, SigningWay
+from strongroom_node.engines.pki.together import Steps
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.intents import Write
 from strongroom_storage.transaction import Transaction
 
 
-async def certify(
-    engine: PKIEngine,
-    issuer: str,
-    role: Role,
-    allowed: Allowed,
-    key: bytes,
-    *,
-    verbatim: CSR | None = None,
-    names: tuple[str, str] = ("", ""),
-) -> tuple[Issued, Write | None]:
+class Issuing(msgspec.Struct, frozen=True):
+    """An issuer that may sign certificates, with all that the store says of it at one moment. `name` is its id."""
+
+    name: str
+    issuer: OpenIssuer
+    signer: Signer
+    way: list[OpenIssuer]
+    addresses: Addresses
+    now: int
+
+
+def issuing_by(engine: PKIEngine, reference: str) -> Issuing:
+    """The issuer that is meant. Raises BadRequest if there is none, or if it may not or cannot sign certificates."""
+    name = engine.find_issuer(reference)
+    issuer = engine.issuer(name)
+    signer, addresses = engine.signer(name, issuer, ISSUING), addresses_of(engine, name, issuer)
+    return Issuing(name, issuer, signer, engine.way(issuer), addresses, engine.now())
+
+
+def certify(
+    by: Issuing, role: Role, allowed: Allowed, key: bytes, names: tuple[str, str], verbatim: CSR | None = None
+) -> Steps[tuple[Issued, Write | None]]:
     """Sign what was allowed, for a key in DER. The certificate, and what stores it; None if the role forbids that.
 
     Whoever has more to store, such as a lease, does it in the same transaction: else a crash between the two would
     leave a certificate without its lease.
 
-    `verbatim` is a CSR whose subject and extensions are taken over; `names` are those of the role and of who asks.
+    `names` are those of the role and of who asks; `verbatim` is a CSR whose subject and extensions are taken over.
     """
-    contents = leaf_contents(role, allowed, addresses_of(engine, issuer, engine.issuer(issuer)), verbatim)
-    signer, way = engine.signer(issuer), SigningWay(role.signature_bits, role.use_pss)
-    certificate = await sign_with(engine, contents, new_serial(engine.now()), key, signer, way)
+    contents = leaf_contents(role, allowed, by.addresses, verbatim)
+    yield
+    way = SigningWay(role.signature_bits, role.use_pss)
+    made = yield from by.signer.certificate(contents, new_serial(by.now), key, way)
     if role.no_store:
-        return certificate, None
-    found = None if verbatim is not None else found_by(allowed.hosts, map(ip_address, allowed.addresses))
+        return made, None
+    found = None if verbatim is not None else found_by(allowed.hosts, allowed.addresses)
+    entries = entries_of(made, by.name, *names, names=found)
 
     def store(tx: Transaction) -> None:
-        require_issuing(tx, issuer)
-        put_certificate(tx, certificate, issuer, *names, names=found)
+        require_issuing(tx, by.name)
+        put_certificate(tx, entries)
 
-    return certificate, store
+    return made, store
 
 
 def require_issuing(tx: Transaction, issuer: str) -> None:
     """Raise BadRequest if an issuer was revoked while it signed what is about to be stored."""
     if ISSUING not in open_issuer(tx, issuer).stored.usage:
         raise BadRequest("the issuer was revoked meanwhile; nothing was issued")
-
-
-async def sign_with(
-    engine: PKIEngine, contents: Contents, serial: int, key: bytes, signer: Signer, way: SigningWay
-) -> Issued:
-    """As `sign`, in a thread with an RSA key, and with others beside the signatures of other requests."""
-    if is_slow(signer.private):
-        return await engine.system.run_blocking(sign, contents, serial, key, signer, way)
-    draft = signer.draft(contents, serial, key, way)
-    return draft.signed(await engine.together.run(signer.sign, draft.body, way))

@@ -5,7 +5,7 @@ Everything that issues asks `decide`. It finds all refusals, in the order in whi
 
 import re
 from collections.abc import Callable, Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
@@ -55,7 +55,7 @@ _NO_WISH: Final = Wish()
 _NO_TIME: Final = Lifetime(0, 1)
 
 
-class KeyKind(NamedTuple):
+class KeyKind(msgspec.Struct, frozen=True):
     """`rsa`, `ec` or `ed25519`, and its bits."""
 
     type: str
@@ -134,7 +134,7 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
     refusals += _size(wanted, times)
     if refusals:
         return tuple(refusals)
-    others = tuple(read_other(text) for text in asked.others)
+    others = tuple(map(read_other, asked.others))
     return msgspec.structs.replace(wanted, others=others, lifetime=times, warnings=(*times.warnings, *warnings))
 
 
@@ -270,7 +270,7 @@ def _domain_refusal(role: Role, name: Written) -> str:
     """Whether a name belongs to the role's domains; "" if it does."""
     text = name.text.lower()
     reason = f"allowed_domains: {name.text} belongs to none of them"
-    for domain in filter(None, (domain.lower() for domain in role.allowed_domains)):
+    for domain in filter(None, map(str.lower, role.allowed_domains)):
         if domain in {text, name.mail_domain}:
             if role.allow_bare_domains:
                 return ""
@@ -361,7 +361,7 @@ def _uris(role: Role, asked: Asked) -> Iterator[Refusal]:
 
 
 def _user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[Refusal]:
-    allowed = [pattern.lower() for pattern in role.allowed_user_ids]
+    allowed = tuple(map(str.lower, role.allowed_user_ids))
     for user_id in user_ids:
         if not matches_any(user_id.lower(), allowed):
             yield Refusal(f"user_id {user_id} is not allowed by this role", "allowed_user_ids: no pattern fits")

@@ -4,14 +4,14 @@ import re
 from collections.abc import Iterable
 from functools import lru_cache
 from ipaddress import ip_address
-from typing import Final, NamedTuple, cast
+from typing import Final, cast
 
+import msgspec
 from cryptography import x509
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, ExtensionOID, NameOID
 
 from strongroom_node.engines.pki import der
-from strongroom_node.engines.pki.constraints import Allowed
-from strongroom_node.engines.pki.keypair import Public
+from strongroom_node.engines.pki.constraints import Allowed, KeyKind
 from strongroom_node.engines.pki.policies import read_oid, read_policy
 from strongroom_node.engines.pki.records import Addresses, Role
 from strongroom_node.sdk.errors import BadRequest
@@ -91,7 +91,7 @@ Extensions = dict[x509.ObjectIdentifier, bytes]
 """Extensions in DER, by their kind."""
 
 
-class Contents(NamedTuple):
+class Contents(msgspec.Struct, frozen=True):
     """What a certificate says beside its key and its issuer. The subject is in DER; times are Unix seconds."""
 
     subject: bytes
@@ -100,14 +100,14 @@ class Contents(NamedTuple):
     extensions: Extensions
 
 
-class CSR(NamedTuple):
+class CSR(msgspec.Struct, frozen=True):
     """What a CSR says: read once, since the library reads each part anew whenever it is asked for it."""
 
     subject: x509.Name
     extensions: x509.Extensions
-    public: Public
+    kind: KeyKind
     key: bytes
-    """The same in DER."""
+    """As SubjectPublicKeyInfo."""
 
 
 # --- what a role and a request come to
@@ -231,7 +231,7 @@ def _of_role(role: Role) -> tuple[list[x509.NameAttribute[str]], bytes, Extensio
 
 def leaf_contents(role: Role, allowed: Allowed, addresses: Addresses, csr: CSR | None = None) -> Contents:
     """What a certificate says that is no authority's. Of a CSR that is given, subject and extensions are taken over."""
-    names, made = _encoded_names(allowed), dict(_of_role(role)[2])
+    names, made = _encoded_names(allowed), _of_role(role)[2].copy()
     name = _encoded_subject(role, allowed) if csr is None else csr.subject.public_bytes()
     if names:
         kind, is_alone = ExtensionOID.SUBJECT_ALTERNATIVE_NAME, name == NOBODY

@@ -1,6 +1,5 @@
 """Elements of DER (X.690), for what is put together from parts that are encoded already. Pure."""
 
-from collections.abc import Iterable
 from functools import lru_cache
 from time import gmtime, strftime
 from typing import Final
@@ -24,10 +23,12 @@ _UTC_TIME_ENDS: Final = 2_524_608_000
 _TRUE: Final = bytes.fromhex("0101ff")
 _NUMBERS_MAX: Final = 256
 _MOMENTS_MAX: Final = 256
+_HEADERS_MAX: Final = 1024
 
 
+@lru_cache(maxsize=_HEADERS_MAX)
 def header(tag: int, length: int) -> bytes:
-    """Tag and length of an element."""
+    """Tag and length of an element. A certificate has fifteen, nearly all of them as the one before it."""
     if length < 128:
         return bytes((tag, length))
     size = (length.bit_length() + 7) // 8
@@ -73,14 +74,17 @@ def _number(oid: x509.ObjectIdentifier) -> bytes:
     return asn1.encode_der(oid)
 
 
-def elements(data: bytes) -> Iterable[bytes]:
-    """The elements that an element consists of."""
-    at = content_at(data)
-    while at < len(data):
-        content = content_at(data, at)
-        length = int.from_bytes(data[at + 2 : content]) if content > at + 2 else data[at + 1]
-        yield data[at : content + length]
-        at = content + length
+def part(data: bytes, number: int) -> bytes:
+    """One of the elements that an element consists of, counted from 0. The library has read or written `data`."""
+    start = end = content_at(data)
+    for _ in range(number + 1):
+        start, length = end, data[end + 1]
+        end += 2
+        if length & 0x80:
+            end += length & 0x7F
+            length = int.from_bytes(data[start + 2 : end])
+        end += length
+    return data[start:end]
 
 
 def content_at(data: bytes, at: int = 0) -> int:

@@ -17,13 +17,16 @@ ENDS: Final = "end/"
 NAMES: Final = "name/"
 """`name/com/example/www/<serial number>`: names are read from the top domain down."""
 
+Entries = dict[str, bytes]
+"""Values by their keys in the store."""
+
 
 def index_keys(ends: int, serial: str, names: Iterable[str]) -> list[str]:
     """The keys under which a certificate is found; `serial` as the store has it."""
-    return [f"{ENDS}{max(0, ends):010x}/{serial}", *(f"{NAMES}{name_folder(name)}/{serial}" for name in names)]
+    return [f"{ENDS}{max(0, ends):010x}/{serial}"] + [f"{NAMES}{name_folder(name)}/{serial}" for name in names]
 
 
-def names_of(certificate: x509.Certificate) -> Iterable[str]:
+def names_of(certificate: x509.Certificate) -> list[str]:
     """The host names and addresses by which a certificate is found.
 
     What is no host name, as a CSR may have it, is found by its serial number only.
@@ -31,16 +34,13 @@ def names_of(certificate: x509.Certificate) -> Iterable[str]:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
-        return
-    yield from found_by(names.get_values_for_type(x509.DNSName), names.get_values_for_type(x509.IPAddress))
+        return []
+    return found_by(names.get_values_for_type(x509.DNSName), map(str, names.get_values_for_type(x509.IPAddress)))
 
 
-def found_by(hosts: Iterable[str], addresses: Iterable[object]) -> Iterable[str]:
-    """The names of an index for host names and addresses in a certificate."""
-    for host in dict.fromkeys(name.lower().rstrip(".") for name in hosts):
-        if is_host(host):
-            yield host
-    yield from map(str, dict.fromkeys(addresses))
+def found_by(hosts: Iterable[str], addresses: Iterable[str]) -> list[str]:
+    """The names of an index for host names and addresses in a certificate, these as `written_address` has them."""
+    return [*filter(is_host, dict.fromkeys([name.lower().rstrip(".") for name in hosts])), *dict.fromkeys(addresses)]
 
 
 def name_folder(name: str) -> str:
@@ -48,22 +48,21 @@ def name_folder(name: str) -> str:
     return name if read_address(name) is not None else "/".join(reversed(name.split(".")))
 
 
-def put_certificate(
-    tx: Transaction,
-    made: Issued,
-    issuer: str,
-    role: str = "",
-    requester: str = "",
-    names: Iterable[str] | None = None,
-) -> None:
-    """Store a certificate, and its place in every index. Whoever knows its `names` spares reading it."""
+def entries_of(
+    made: Issued, issuer: str, role: str = "", requester: str = "", names: Iterable[str] | None = None
+) -> Entries:
+    """The record of a certificate, and its place in every index. Whoever knows its `names` spares reading it."""
     if names is None:
         names = names_of(x509.load_der_x509_certificate(made.der))
     stored = records.Certificate(certificate=made.der, issuer=issuer, role=role, requester=requester)
     serial = serial_key(made.serial)
-    tx.put(CERTIFICATES + serial, records.encode(stored))
-    for key in index_keys(made.ends, serial, names):
-        tx.put(key, b"")
+    return {CERTIFICATES + serial: records.encode(stored)} | dict.fromkeys(index_keys(made.ends, serial, names), b"")
+
+
+def put_certificate(tx: Transaction, entries: Entries) -> None:
+    """Store a certificate."""
+    for path, value in entries.items():
+        tx.put(path, value)
 
 
 def delete_certificate(tx: Transaction, ends: int, serial: str) -> None:

@@ -7,9 +7,9 @@ import msgspec
 
 from strongroom_node.engines.pki import keypair
 from strongroom_node.engines.pki.answers import FIELDS as FORMAT_FIELDS
-from strongroom_node.engines.pki.answers import add_private_key, certificate_data, chain_of, check_format
+from strongroom_node.engines.pki.answers import add_private_key, certificate_data, check_format, texts_of
 from strongroom_node.engines.pki.asking import FIELDS, asked_for, filled_role, read_csr
-from strongroom_node.engines.pki.certifying import certify
+from strongroom_node.engines.pki.certifying import Issuing, certify, issuing_by
 from strongroom_node.engines.pki.constraints import Allowed, KeyKind, decide
 from strongroom_node.engines.pki.contents import CSR
 from strongroom_node.engines.pki.engine import ROLES, OpenIssuer, PKIEngine
@@ -17,6 +17,7 @@ from strongroom_node.engines.pki.keys import make_key
 from strongroom_node.engines.pki.lifetimes import Refusal, shown_moment
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.revoking import LEASE
+from strongroom_node.engines.pki.together import Steps
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.intents import Write
@@ -25,6 +26,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
 REFUSALS_MAX: Final = 20
+_OUTSIDE: Final = "clients will refuse {}: it is outside of the name constraints of the issuer"
 
 
 async def issue(engine: PKIEngine, request: Request) -> Response | None:
@@ -53,10 +55,9 @@ def _with_kind(request: Request, role: Role) -> Role:
 async def sign_csr(engine: PKIEngine, request: Request) -> Response | None:
     """A certificate for the key of a CSR, with the names that the role allows."""
     role = engine.role(request.fields["role"])
-    response = await _answered(engine, request, role, await read_csr(engine.together, request.get("csr", "")))
-    for field, wins in (("common_name", role.use_csr_common_name), ("alt_names", role.use_csr_sans)):
-        if wins and request.get(field, ""):
-            setting = "use_csr_common_name" if field == "common_name" else "use_csr_sans"
+    response = await _answered(engine, request, role, await engine.together.follow(read_csr(request.get("csr", ""))))
+    for field, setting in (("common_name", "use_csr_common_name"), ("alt_names", "use_csr_sans")):
+        if request.fields.get(field) and getattr(role, setting):
             response.warn(f'the {field} field was provided but the role is set with "{setting}" set to true')
     return response
 
@@ -65,7 +66,7 @@ async def sign_verbatim(engine: PKIEngine, request: Request) -> Response | None:
     """A certificate that says what the CSR says. Whoever may ask this may have one for any name."""
     name = request.get("role", "")
     role = verbatim_role(request, engine.role(name) if name else Role())
-    csr = await read_csr(engine.together, request.get("csr", ""))
+    csr = await engine.together.follow(read_csr(request.get("csr", "")))
     return await _answered(engine, request, role, csr, is_verbatim=True)
 
 
@@ -108,17 +109,10 @@ async def _answered(
     engine: PKIEngine, request: Request, role: Role, csr: CSR | None, *, is_verbatim: bool = False
 ) -> Response:
     """Decide, make the key, sign, store, answer. A dry run ends after the first."""
-    name = engine.find_issuer(request.get("issuer_ref", role.issuer_ref))
-    issuer, form = engine.issuer(name), check_format(request.get("format"))
-    engine.signer(name)
-    found = decide(
-        filled_role(engine, request, role),
-        asked_for(request, role, csr),
-        _caller(request),
-        engine.limits(issuer),
-        engine.now(),
-    )
-    if isinstance(found, Allowed) and (warnings := _not_believed(engine, issuer, found.hosts)):
+    form, by = check_format(request.get("format")), issuing_by(engine, request.get("issuer_ref", role.issuer_ref))
+    asked, limits = asked_for(request, role, csr), engine.limits(by.issuer)
+    found = decide(filled_role(engine, request, role), asked, _caller(request), limits, by.now)
+    if isinstance(found, Allowed) and (warnings := _not_believed(by.way, found.hosts)):
         found = msgspec.structs.replace(found, warnings=(*found.warnings, *warnings))
     if request.get("dry_run", False):
         return _forecast(found)
@@ -126,38 +120,56 @@ async def _answered(
         raise BadRequest(*found[0])
     if csr is None and role.key_type == "rsa" and not role.no_store:
         engine.require_active()  # before a key that takes long; whatever is stored asks for itself
-    secret = Secret(LEASE.name, ttl=found.lifetime.ends - engine.now(), renewable=False)
-    lease = engine.system.intend(request, secret) if role.generate_lease else None
+    secret = Secret(LEASE.name, ttl=found.lifetime.ends - by.now, renewable=False) if role.generate_lease else None
+    lease = None if secret is None else engine.system.intend(request, secret)
+    key: CSR | keypair.Private
     if csr is None:
-        private = await make_key(engine, KeyKind(role.key_type, role.key_bits))
-        block = keypair.key_block(private, request.get("private_key_format"))
-        key = keypair.public_beside(private, block)
+        key = await make_key(engine, KeyKind(role.key_type, role.key_bits))
+        by = issuing_by(engine, by.name)  # it may have been revoked meanwhile
     else:
-        block, key = None, csr.key
-    made, store = await certify(
-        engine,
-        name,
-        role,
-        found,
-        key,
-        verbatim=csr if is_verbatim else None,
-        names=(request.get("role", ""), _caller(request)),
-    )
-    chain = chain_of(engine, issuer, without_roots=request.get("remove_roots_from_chain", False))
-    data = certificate_data(made, issuer.text, chain, form)
-    if block is not None:
-        add_private_key(data, block, role.key_type, form)
-    data["not_before"] = found.lifetime.begins
-    secret.internal["serial_number"] = data["serial_number"]
-    response = await _stored(engine, data, store) if lease is None else await lease.settle(data, store)
+        key = csr
+    made = _made(request, by, role, found, key, form, is_verbatim=is_verbatim)
+    data, store = await engine.follow(by.signer.private, made)
+    if secret is not None:
+        secret.internal["serial_number"] = data["serial_number"]
+    response = await (_stored(engine, data, store) if lease is None else lease.settle(data, store))
     response.warnings += found.warnings
     return response
 
 
-def _not_believed(engine: PKIEngine, issuer: OpenIssuer, hosts: Sequence[str]) -> list[str]:
+def _made(
+    request: Request,
+    by: Issuing,
+    role: Role,
+    allowed: Allowed,
+    key: CSR | keypair.Private,
+    form: str,
+    *,
+    is_verbatim: bool,
+) -> Steps[tuple[dict[str, Any], Write | None]]:
+    """The data of an answer, and what stores its certificate: for the key of a CSR, or for a new one."""
+    if isinstance(key, CSR):
+        block, public, verbatim = None, key.key, key if is_verbatim else None
+    else:
+        block = keypair.key_block(key, request.get("private_key_format"))
+        public, verbatim = keypair.public_beside(key, block), None
+        yield
+    made, store = yield from certify(by, role, allowed, public, (request.get("role", ""), _caller(request)), verbatim)
+    yield
+    chain = texts_of(by.way, without_roots=request.get("remove_roots_from_chain", False))
+    data = certificate_data(made, by.issuer.text, chain, form)
+    if block is not None:
+        add_private_key(data, block, role.key_type, form)
+    data["not_before"] = allowed.lifetime.begins
+    return data, store
+
+
+def _not_believed(way: Sequence[OpenIssuer], hosts: Sequence[str]) -> list[str]:
     """Warnings of hosts that clients refuse, since an authority on the way to the root may not vouch for them."""
-    found = dict.fromkeys(host for each in engine.way(issuer) for host in each.subtrees.outside(hosts))
-    return [f"clients will refuse {host}: it is outside of the name constraints of the issuer" for host in found]
+    found: list[str] = []
+    for each in way:
+        found += each.subtrees.outside(hosts)
+    return list(map(_OUTSIDE.format, dict.fromkeys(found)))
 
 
 async def _stored(engine: PKIEngine, data: dict[str, Any], store: Write | None) -> Response:

@@ -21,6 +21,7 @@ CURVES: Final[dict[int, ec.EllipticCurve]] = {
     384: ec.SECP384R1(),
     521: ec.SECP521R1(),
 }
+_ON_CURVE: Final = {curve.name: KeyKind("ec", bits) for bits, curve in CURVES.items()}
 HASHES: Final[dict[int, hashes.SHA256 | hashes.SHA384 | hashes.SHA512]] = {
     256: hashes.SHA256(),
     384: hashes.SHA384(),
@@ -81,12 +82,13 @@ def _family_of(kind: Any) -> str:
     return next((name for name, classes in _CLASSES.items() if issubclass(kind, classes)), "")
 
 
-def kind_of(key: object) -> KeyKind:
+def kind_of(key: Any) -> KeyKind:
     """The kind of a key. Raises BadRequest for one that we neither make nor sign."""
-    found, known = family(key), cast("Any", key)
-    bits = 0 if found in {"", "ed25519"} else known.key_size
-    if found and (found != "ec" or (bits in CURVES and known.curve.name == CURVES[bits].name)):
-        return KeyKind(found, bits)
+    found = family(key)
+    if found == "ec" and (kind := _ON_CURVE.get(key.curve.name)) is not None:
+        return kind
+    if found in {"rsa", "ed25519"}:
+        return KeyKind(found, key.key_size if found == "rsa" else 0)
     raise BadRequest("unknown key type: keys are rsa, ec on a NIST curve or ed25519")
 
 
@@ -108,10 +110,10 @@ def public_beside(key: Private, written: Block) -> bytes:
     return start + written.der[-size:]
 
 
-def public_as_written(key: Public, written: bytes) -> bytes:
+def public_as_written(key: Public, kind: KeyKind, written: bytes) -> bytes:
     """The same for a public key that was read from `written`, which mostly is how the library would write it."""
-    if family(key) == "ec":
-        start, size = _before_point(kind_of(key).bits)
+    if kind.type == "ec":
+        start, size = _before_point(kind.bits)
         if len(written) == len(start) + size and written.startswith(start + _UNCOMPRESSED):
             return written
     return public_der(key)

@@ -4,6 +4,8 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+import msgspec
+
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.durations import format_duration
 
@@ -33,7 +35,7 @@ class Refused(Exception):
         self.refusal = Refusal(text, rule)
 
 
-class Wish(NamedTuple):
+class Wish(msgspec.Struct, frozen=True):
     """What a request says of the time: seconds, and moments in RFC 3339."""
 
     ttl: int = 0
@@ -41,7 +43,7 @@ class Wish(NamedTuple):
     not_after: str = ""
 
 
-class Limits(NamedTuple):
+class Limits(msgspec.Struct, frozen=True):
     """What the mount and the issuer allow. `issuer_ends` is None for a root, which has no issuer."""
 
     ttl_default: int
@@ -50,7 +52,7 @@ class Limits(NamedTuple):
     behavior: str = "err"
 
 
-class Lifetime(NamedTuple):
+class Lifetime(msgspec.Struct, frozen=True):
     """From when until when."""
 
     begins: int

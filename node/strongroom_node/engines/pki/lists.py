@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, utils
 
-from strongroom_node.engines.pki.der import SEQUENCE, bits, element, elements, header, integer, time
+from strongroom_node.engines.pki.der import SEQUENCE, bits, content_at, element, header, integer, part, time
 from strongroom_node.engines.pki.signing import Signer, SigningWay, moment, signing_options
 
 _REASON: Final = bytes.fromhex("300c300a0603551d1504030a01")
@@ -58,8 +58,8 @@ def make_frame(signer: Signer, way: SigningWay, number: int, times: tuple[int, i
         builder = builder.add_extension(x509.DeltaCRLIndicator(base), critical=True)
     options = signing_options(signer.private, way)
     signed = builder.sign(signer.private, **options).tbs_certlist_bytes
-    fields = list(elements(signed))
-    return Frame(b"".join(fields[:-1]), fields[-1], fields[1])  # version, algorithm, issuer, two times; extensions
+    extensions = part(signed, 5)  # behind version, algorithm, issuer and two times
+    return Frame(signed[content_at(signed) : -len(extensions)], extensions, part(signed, 1))
 
 
 def opening(frame: Frame, entries_bytes: int) -> bytes:

@@ -3,9 +3,10 @@
 import re
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from typing import Final, NamedTuple
+from typing import Final
 
 import idna
+import msgspec
 
 _LABEL: Final = r"[A-Za-z0-9]+(?:-+[A-Za-z0-9]+)*"
 _HOST: Final = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")
@@ -20,7 +21,7 @@ LABEL_CHARACTERS_MAX: Final = 63
 _LABELS: Final = re.compile(rf"(?:[^.]{{1,{LABEL_CHARACTERS_MAX}}}\.)*[^.]{{1,{LABEL_CHARACTERS_MAX}}}")
 
 
-class Written(NamedTuple):
+class Written(msgspec.Struct, frozen=True):
     """A host name or an email address, taken apart. `host` is in lower case, without mailbox and wildcard label."""
 
     text: str

@@ -84,8 +84,9 @@ def _part(engine: PKIEngine, authority: str, key: str) -> bytes:
 
 def lister_of(engine: PKIEngine, name: str, usage: str) -> Lister:
     """An issuer that signs lists or OCSP answers. Raises BadRequest if it may not, or cannot."""
-    algorithm = engine.issuer(name).stored.revocation_signature_algorithm
-    return Lister(engine.signer(name, usage), SigningWay(*ALGORITHMS.get(algorithm, (256, False))))
+    issuer = engine.issuer(name)
+    algorithm = issuer.stored.revocation_signature_algorithm
+    return Lister(engine.signer(name, issuer, usage), SigningWay(*ALGORITHMS.get(algorithm, (256, False))))
 
 
 def find_lister(engine: PKIEngine, authority: str, usage: str = CRL_SIGNING) -> Lister | None:

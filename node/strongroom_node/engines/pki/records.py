@@ -7,7 +7,7 @@ import msgspec
 USAGES: Final = ("crl-signing", "issuing-certificates", "ocsp-signing", "read-only")
 
 
-class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_hash=True):
     """What may be issued. Fields are those of the API; durations are seconds, 0 meaning the mount's."""
 
     allow_any_name: bool = False

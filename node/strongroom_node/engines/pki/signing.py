@@ -7,8 +7,9 @@ more than the signature.
 import hashlib
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
+import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -16,6 +17,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from strongroom_node.engines.pki import der
 from strongroom_node.engines.pki.contents import Contents
 from strongroom_node.engines.pki.keypair import HASHES, Private, family, wanted_hash_bits
+from strongroom_node.engines.pki.together import Steps
 from strongroom_node.sdk.certificates import der_of
 
 _VERSION_3: Final = bytes.fromhex("a003020102")
@@ -25,14 +27,14 @@ _OWN_ID: Final = bytes.fromhex("301d0603551d0e04160414")
 _NOBODY: Final = x509.Name([])
 
 
-class SigningWay(NamedTuple):
+class SigningWay(msgspec.Struct, frozen=True):
     """How an RSA key signs; others have one way."""
 
     hash_bits: int = 256
     use_pss: bool = False
 
 
-class Issued(NamedTuple):
+class Issued(msgspec.Struct, frozen=True):
     """A certificate in DER, its serial number, and when it ends."""
 
     der: bytes
@@ -43,20 +45,6 @@ class Issued(NamedTuple):
 def issued(certificate: x509.Certificate) -> Issued:
     """A certificate that was read."""
     return Issued(der_of(certificate), certificate.serial_number, int(certificate.not_valid_after_utc.timestamp()))
-
-
-class Draft(NamedTuple):
-    """A certificate without its signature."""
-
-    body: bytes
-    algorithm: bytes
-    serial: int
-    ends: int
-
-    def signed(self, signature: bytes) -> Issued:
-        """The certificate."""
-        whole = der.element(der.SEQUENCE, self.body + self.algorithm + der.bits(signature))
-        return Issued(whole, self.serial, self.ends)
 
 
 class Signer:
@@ -73,11 +61,11 @@ class Signer:
         """The name and the extension that names the key."""
         return self.name.public_bytes(), der.extension(self.key_id)
 
-    def draft(self, contents: Contents, serial: int, key: bytes, way: SigningWay) -> Draft:
+    def certificate(self, contents: Contents, serial: int, key: bytes, way: SigningWay) -> Steps[Issued]:
         """A certificate (RFC 5280, section 4.1) for a key, which is given as SubjectPublicKeyInfo."""
         algorithm, _ = self._way(way)
         issuer, key_id = self.encoded
-        _, point = der.elements(key)
+        point = der.part(key, 1)
         digest = hashlib.sha1(point[der.content_at(point) + 1 :], usedforsecurity=False).digest()
         extensions = b"".join((*contents.extensions.values(), _OWN_ID, digest, key_id))
         fields = (
@@ -90,10 +78,14 @@ class Signer:
             key,
             der.element(_EXTENSIONS, der.element(der.SEQUENCE, extensions)),
         )
-        return Draft(der.element(der.SEQUENCE, b"".join(fields)), algorithm, serial, contents.ends)
+        body = der.element(der.SEQUENCE, b"".join(fields))
+        yield
+        signature = self.sign(body, way)
+        yield
+        return Issued(der.element(der.SEQUENCE, body + algorithm + der.bits(signature)), serial, contents.ends)
 
     def sign(self, body: bytes, way: SigningWay) -> bytes:
-        """The signature of a draft's body."""
+        """The signature of a certificate's body."""
         return self.private.sign(body, *self._way(way)[1])
 
     def _way(self, way: SigningWay) -> tuple[bytes, tuple[Any, ...]]:
@@ -102,7 +94,7 @@ class Signer:
         if found is None:
             options = signing_options(self.private, way)
             tried = x509.CertificateSigningRequestBuilder(_NOBODY).sign(self.private, **options)
-            _, algorithm, _ = der.elements(tried.public_bytes(Encoding.DER))
+            algorithm = der.part(tried.public_bytes(Encoding.DER), 1)
             found = self._ways[way] = algorithm, _arguments(self.private, options)
         return found
 
@@ -131,12 +123,6 @@ def _arguments(key: Private, options: dict[str, Any]) -> tuple[Any, ...]:
 def moment(seconds: int) -> datetime:
     """A time as the library takes it."""
     return datetime.fromtimestamp(seconds, UTC)
-
-
-def sign(contents: Contents, serial: int, key: bytes, signer: Signer, way: SigningWay) -> Issued:
-    """The certificate of a key, which is given as SubjectPublicKeyInfo."""
-    draft = signer.draft(contents, serial, key, way)
-    return draft.signed(signer.sign(draft.body, way))
 
 
 def is_slow(key: object) -> bool:

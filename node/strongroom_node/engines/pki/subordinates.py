@@ -6,17 +6,17 @@ import msgspec
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID
 
-from strongroom_node.engines.pki.addresses import MISSING, addresses_of
+from strongroom_node.engines.pki.addresses import MISSING
 from strongroom_node.engines.pki.answers import FIELDS as FORMAT_FIELDS
-from strongroom_node.engines.pki.answers import certificate_data, chain_of, check_format
+from strongroom_node.engines.pki.answers import certificate_data, check_format, texts_of
 from strongroom_node.engines.pki.asking import FIELDS, asked_for, read_csr
-from strongroom_node.engines.pki.certifying import require_issuing, sign_with
+from strongroom_node.engines.pki.certifying import issuing_by, require_issuing
 from strongroom_node.engines.pki.constraints import Allowed, decide
 from strongroom_node.engines.pki.contents import Contents, address_extensions, authority_contents
 from strongroom_node.engines.pki.der import extension
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.generating import AUTHORITY_FIELDS, SUBJECT_FIELDS, authority_role, path_length
-from strongroom_node.engines.pki.inventory import put_certificate
+from strongroom_node.engines.pki.inventory import entries_of, put_certificate
 from strongroom_node.engines.pki.keypair import kind_of, public_der
 from strongroom_node.engines.pki.serials import new_serial
 from strongroom_node.engines.pki.signing import SigningWay
@@ -48,36 +48,36 @@ _OURS: Final = frozenset(
 
 async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | None:
     """A certificate for an authority below this one."""
-    form, csr = check_format(request.get("format")), await read_csr(engine.together, request.get("csr", ""))
-    name = engine.find_issuer(request.get("issuer_ref"))
-    issuer, signer = engine.issuer(name), engine.signer(name)
+    form, csr = check_format(request.get("format")), await engine.together.follow(read_csr(request.get("csr", "")))
+    by = issuing_by(engine, request.get("issuer_ref"))
+    name, issuer = by.name, by.issuer
     if issuer.path_length == 0:
         raise BadRequest("signing certificate has a max path length of zero, and cannot issue further CA certificates")
     role = authority_role(request)
     role = msgspec.structs.replace(role, use_csr_common_name=not request.get("common_name", ""))
-    limits = engine.limits(issuer)._replace(behavior="permit")
-    found = decide(role, asked_for(request, role, csr), "", limits, engine.now())
+    limits = msgspec.structs.replace(engine.limits(issuer), behavior="permit")
+    found = decide(role, asked_for(request, role, csr), "", limits, by.now)
     if not isinstance(found, Allowed):
         raise BadRequest(*found[0])
     below = None if issuer.path_length is None else issuer.path_length - 1
     depth = path_length(request, below)
     permitted = tuple(request.get("permitted_dns_domains", ()))
-    addresses, taken_over = addresses_of(engine, name, issuer), csr if request.get("use_csr_values", False) else None
-    contents = authority_contents(role, found, addresses, depth, permitted, taken_over)
+    taken_over = csr if request.get("use_csr_values", False) else None
+    contents = authority_contents(role, found, by.addresses, depth, permitted, taken_over)
     engine.require_active()
     way = SigningWay(request.get("signature_bits"), request.get("use_pss", False))
-    made = await sign_with(engine, contents, new_serial(engine.now()), csr.key, signer, way)
+    made = await engine.follow(by.signer.private, by.signer.certificate(contents, new_serial(by.now), csr.key, way))
     with engine.view.transaction() as tx:
         require_issuing(tx, name)
-        put_certificate(tx, made, name)
+        put_certificate(tx, entries_of(made, name))
     await tx.commit()
-    above = chain_of(engine, issuer)
+    above = texts_of(by.way)
     data = certificate_data(made, issuer.text, above, form)
     own = certificate_data(made, issuer.text, (), "der" if form == "der" else "pem")["certificate"]
     data["ca_chain"] = [own, *data["ca_chain"]]
     warnings = (
         (_OUTLIVES, contents.ends > issuer.ends),
-        (MISSING, addresses.is_empty),
+        (MISSING, by.addresses.is_empty),
         (_NO_BELOW, depth == 0),
     )
     return Response(data=data, warnings=[*(text for text, is_so in warnings if is_so), *found.warnings])
@@ -86,8 +86,8 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
 async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | None:
     """A root of others, signed by this authority: whoever trusts this one trusts it too."""
     root = _read_root(request.get("certificate", ""))
-    name = engine.find_issuer(request.get("issuer_ref"))
-    issuer, signer = engine.issuer(name), engine.signer(name)
+    by = issuing_by(engine, request.get("issuer_ref"))
+    issuer = by.issuer
     if request.get("require_matching_certificate_algorithms", False):
         kinds = [kind_of(certificate.public_key()).type for certificate in (root, issuer.certificate)]
         if kinds[0] != kinds[1]:
@@ -102,11 +102,12 @@ async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | No
                 for each in root.extensions
                 if each.oid not in _OURS
             },
-            **address_extensions(addresses_of(engine, name, issuer)),
+            **address_extensions(by.addresses),
         },
     )
     key = public_der(root.public_key())  # type: ignore[arg-type]  # its kind is known
-    made = await sign_with(engine, contents, root.serial_number, key, signer, SigningWay())
+    signing = by.signer.certificate(contents, root.serial_number, key, SigningWay())
+    made = await engine.follow(by.signer.private, signing)
     return Response(data={"certificate": pem("CERTIFICATE", made.der), "issuing_ca": issuer.text})
 
 

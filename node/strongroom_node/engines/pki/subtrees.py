@@ -15,6 +15,8 @@ class Subtrees(NamedTuple):
 
     def outside(self, hosts: Iterable[str]) -> list[str]:
         """The hosts that clients refuse."""
+        if not (self.permitted or self.excluded):
+            return []
         return [
             host
             for host in hosts

@@ -1,42 +1,71 @@
-"""Work with elliptic curves, done at once for all requests that have come equally far."""
+"""Work on certificates, done step by step for all requests that have come equally far."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
+Steps = Generator[None, None, T]
+"""Work that yields between its steps. It runs outside of its request's task, so it opens no transaction."""
+
 AT_ONCE_MAX: Final = 32
-"""Signatures that are made or checked before other requests have their turn: 6 ms of work."""
+"""Requests whose work is done before others have their turn: 8 ms with P-256."""
 
 
 class Together:
-    """Such work fills the processor's cache with its tables, and what follows finds nothing of its own there.
+    """A whole certificate needs more code and tables than the processor's caches hold; one step of it does not.
 
-    Where 32 requests do each step one after the other, a certificate takes a quarter to a third less processor time.
+    Where 32 requests do each step one after the other, a certificate takes a third less processor time.
     """
 
     def __init__(self) -> None:
         """Nothing waits."""
-        self._waiting: list[tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ...]]] = []
+        self._waiting: list[tuple[asyncio.Future[Any], Steps[Any]]] = []
 
-    async def run(self, work: Callable[..., T], *args: Any) -> T:
-        """What `work` returns or raises, when the other requests have come as far as this one."""
-        loop = asyncio.get_running_loop()
-        done: asyncio.Future[T] = loop.create_future()
-        if not self._waiting:
+    def follow(self, steps: Steps[T]) -> asyncio.Future[T]:
+        """What `steps` return or raise. Each is taken when the other requests have come as far as this one."""
+        if self._waiting:
+            loop = self._waiting[0][0].get_loop()  # to ask for the running one is a system call
+        else:
+            loop = asyncio.get_running_loop()
             loop.call_soon(self._work)
-        self._waiting.append((done, work, args))
-        return await done
+        done: asyncio.Future[T] = loop.create_future()
+        self._waiting.append((done, steps))
+        return done
+
+    def run(self, work: Callable[..., T], *args: Any) -> asyncio.Future[T]:
+        """The same for work of one step."""
+        return self.follow(_one_step(work, args))
 
     def _work(self) -> None:
         now, self._waiting = self._waiting[:AT_ONCE_MAX], self._waiting[AT_ONCE_MAX:]
         if self._waiting:
             asyncio.get_running_loop().call_soon(self._work)
-        for done, work, args in now:
-            if done.cancelled():  # nobody waits for it any more
-                continue
-            try:
-                done.set_result(work(*args))
-            except Exception as error:  # noqa: BLE001  -- it is for whoever waits
-                done.set_exception(error)
+        now = [each for each in now if not each[0].cancelled()]
+        while now:
+            going, now = now, []
+            for each in going:
+                try:
+                    next(each[1])
+                except StopIteration as end:
+                    each[0].set_result(end.value)
+                except Exception as error:  # noqa: BLE001  -- it is for whoever waits
+                    each[0].set_exception(error)
+                else:
+                    now.append(each)
+
+
+def _one_step(work: Callable[..., T], args: tuple[Any, ...]) -> Steps[T]:
+    yield from ()
+    return work(*args)
+
+
+def alone(steps: Steps[T]) -> T:
+    """Take all steps at once, as a thread does."""
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            result: T = end.value
+            return result

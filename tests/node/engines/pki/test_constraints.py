@@ -3,6 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from strongroom_node.engines.pki.constraints import Allowed, Asked, KeyKind, decide, name_refusal
 from strongroom_node.engines.pki.lifetimes import Limits, Wish
@@ -185,7 +186,7 @@ def test_all_refusals_are_found_in_order():
         Role(allow_localhost=False),
         Asked(common_name="evil.com", serial_number="1", addresses=("x",), uris=("a:b",), times=Wish(ttl=10**9)),
         "",
-        LIMITS._replace(ttl_max=10**9),
+        replace(LIMITS, ttl_max=10**9),
         NOW,
     )
     assert [refusal.rule.partition(":")[0] for refusal in found] == [

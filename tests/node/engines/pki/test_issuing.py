@@ -91,6 +91,26 @@ async def test_many_take_each_step_together(authority, role, monkeypatch):
         assert steps == [name for name in expected for _ in range(3)]
 
 
+async def test_an_issuer_that_is_revoked_while_a_key_is_made_signs_nothing(authority, role, monkeypatch):
+    """Also what is not stored, where no transaction would look again."""
+    await role(no_store=True)
+    make = issuing.make_key
+
+    async def make_late(*args):
+        await authority.request("update", "issuer/default/revoke")
+        return await make(*args)
+
+    monkeypatch.setattr(issuing, "make_key", make_late)
+    await refused(authority, "may not be used for issuing-certificates", common_name="a.example.com")
+
+
+async def test_a_dry_run_tells_of_an_address_that_cannot_be_filled_in(authority, role):
+    wanted = {"enable_templating": True, "ocsp_servers": "{{cluster_path}}/ocsp"}
+    await authority.request("update", "config/urls", wanted)
+    for more in ({}, {"dry_run": True}):
+        await refused(authority, "see config/cluster", common_name="a.example.com", **more)
+
+
 async def test_a_new_key_and_its_certificate(authority, role):
     made = await authority.body("update", "issue/r", {"common_name": "a.example.com", "ip_sans": "10.0.0.1"})
     certificate, key = read(made), load_pem_private_key(made["private_key"].encode(), None)

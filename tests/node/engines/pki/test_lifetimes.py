@@ -1,6 +1,7 @@
 """When certificates begin and end."""
 
 import pytest
+from msgspec.structs import replace
 
 from strongroom_node.engines.pki.lifetimes import Limits, Refused, Wish, lifetime, shown_moment
 from strongroom_node.engines.pki.records import Role
@@ -31,7 +32,7 @@ def at(seconds):
     ],
 )
 def test_what_decides(role, wish, limits, begins, ends):
-    found = lifetime(Role(**role), Wish(**wish), LIMITS._replace(**limits), NOW)
+    found = lifetime(Role(**role), Wish(**wish), replace(LIMITS, **limits), NOW)
     assert (found.begins - NOW, found.ends - NOW) == (begins, ends)
 
 
@@ -55,7 +56,7 @@ def test_what_decides(role, wish, limits, begins, ends):
 )
 def test_what_is_refused(role, wish, limits, rule):
     with pytest.raises(Refused) as refused:
-        lifetime(Role(**role), Wish(**wish), LIMITS._replace(**limits), NOW)
+        lifetime(Role(**role), Wish(**wish), replace(LIMITS, **limits), NOW)
     assert refused.value.refusal.rule.partition(":")[0] == rule
 
 

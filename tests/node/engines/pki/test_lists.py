@@ -13,7 +13,8 @@ from strongroom_node.engines.pki.contents import Contents
 from strongroom_node.engines.pki.der import extension
 from strongroom_node.engines.pki.keypair import public_der
 from strongroom_node.engines.pki.lists import entry, make_frame, whole_list
-from strongroom_node.engines.pki.signing import Signer, SigningWay, sign
+from strongroom_node.engines.pki.signing import Signer, SigningWay
+from strongroom_node.engines.pki.together import alone
 from strongroom_node.sdk.certificates import pem
 
 NOW = 1_700_000_000
@@ -71,7 +72,9 @@ def test_openssl_reads_it(tmp_path, kind):
         extensions={authority.oid: extension(authority, critical=True)},
     )
     root = tmp_path / "root.pem"
-    root.write_text(pem("CERTIFICATE", sign(contents, 1, public_der(private.public_key()), signer, way).der))
+    root.write_text(
+        pem("CERTIFICATE", alone(signer.certificate(contents, 1, public_der(private.public_key()), way)).der)
+    )
     (tmp_path / "list").write_bytes(made(kind, [(2**150 + number, NOW, number % 2) for number in range(300)]))
     shown = subprocess.run(
         ["openssl", "crl", "-inform", "DER", "-in", tmp_path / "list", "-noout", "-text", "-CAfile", root],

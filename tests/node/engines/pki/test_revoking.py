@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 from support.mounted import MadeHere
 
-from strongroom_node.engines.pki import certifying, records, revoking, subordinates, tend
+from strongroom_node.engines.pki import records, revoking, tend
 from strongroom_node.engines.pki.lists import entry
 from strongroom_node.engines.pki.publishing import PART_BYTES_MAX, WEEK_SECONDS, head_of, publish, put_new
 from strongroom_node.sdk.errors import BadRequest, Unavailable
@@ -335,17 +335,17 @@ async def test_a_revoked_issuer_never_issues_again(authority, issue):
         await issue()
 
 
-@pytest.mark.parametrize("module", [certifying, subordinates], ids=["certificate", "authority"])
-async def test_an_issuer_that_is_revoked_while_it_signs_issues_nothing(authority, issue, monkeypatch, module):
+@pytest.mark.parametrize("path", ["issue/r", "root/sign-intermediate"])
+async def test_an_issuer_that_is_revoked_while_it_signs_issues_nothing(authority, issue, monkeypatch, path):
     csr = await authority.body("update", "intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"})
-    sign, path = module.sign_with, "issue/r" if module is certifying else "root/sign-intermediate"
+    sign = authority.engine.follow
 
     async def sign_late(*args):
         monkeypatch.undo()
         await authority.request("update", "issuer/default/revoke")
         return await sign(*args)
 
-    monkeypatch.setattr(module, "sign_with", sign_late)
+    monkeypatch.setattr(authority.engine, "follow", sign_late)
     with pytest.raises(BadRequest, match="revoked meanwhile"):
         await authority.request("update", path, {"common_name": "a.test", "csr": csr["csr"]})
 

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from strongroom_node.engines.pki.asking import read_csr
 from strongroom_node.engines.pki.constraints import Allowed
 from strongroom_node.engines.pki.contents import Contents, general_names, leaf_contents, subject
-from strongroom_node.engines.pki.der import extension
+from strongroom_node.engines.pki.der import OCTET_STRING, SEQUENCE, element, extension, part
 from strongroom_node.engines.pki.keypair import CURVES, KeyKind, key_block, make, public_beside, public_der
 from strongroom_node.engines.pki.records import Addresses, Role
-from strongroom_node.engines.pki.signing import Signer, SigningWay, issued, moment, sign, signing_options
-from strongroom_node.engines.pki.together import Together
+from strongroom_node.engines.pki.signing import Signer, SigningWay, issued, moment, signing_options
+from strongroom_node.engines.pki.together import alone
 from strongroom_node.sdk.certificates import der_of, pem
 from strongroom_node.sdk.errors import BadRequest
 
@@ -49,7 +49,7 @@ def test_it_is_what_the_library_makes(kind, of, serial, times, units, hosts):
     signer = Signer(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
     encoded = {each.oid: extension(each, critical=critical) for each, critical in extensions}
     contents = Contents(subject=subject.public_bytes(), begins=times[0], ends=times[1], extensions=encoded)
-    made = sign(contents, serial, public_der(public), signer, way)
+    made = alone(signer.certificate(contents, serial, public_der(public), way))
 
     begins, ends = (moment(seconds).replace(tzinfo=None) for seconds in times)
     builder = x509.CertificateBuilder(ISSUER, subject, public, serial, begins, ends)
@@ -69,7 +69,8 @@ def test_the_signature_is_right(kind):
     signer = Signer(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
     contents = Contents(subject=ISSUER.public_bytes(), begins=0, ends=1, extensions={})
     for serial in (1, 2):
-        root = x509.load_der_x509_certificate(sign(contents, serial, public_der(private.public_key()), signer, way).der)
+        made = alone(signer.certificate(contents, serial, public_der(private.public_key()), way))
+        root = x509.load_der_x509_certificate(made.der)
         root.verify_directly_issued_by(root)
 
 
@@ -81,14 +82,14 @@ def test_the_public_half_of_a_written_key_is_the_librarys(kind, form):
 
 
 @pytest.mark.parametrize(("bits", "digest"), [(256, SHA256()), (384, SHA384()), (256, SHA512()), (256, SHA3_256())])
-async def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
+def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
     made = x509.CertificateSigningRequestBuilder(ISSUER).sign(make(KeyKind("ec", bits)), digest)
-    found = await read_csr(Together(), pem("CERTIFICATE REQUEST", der_of(made)))
+    found = alone(read_csr(pem("CERTIFICATE REQUEST", der_of(made))))
     assert (found.subject, found.key) == (ISSUER, public_der(made.public_key()))
     other = x509.CertificateSigningRequestBuilder(ISSUER).sign(make(KeyKind("ec", bits)), digest)
     forged = der_of(made).replace(public_der(made.public_key()), public_der(other.public_key()))
     with pytest.raises(BadRequest, match="request signature invalid"):
-        await read_csr(Together(), pem("CERTIFICATE REQUEST", forged))
+        alone(read_csr(pem("CERTIFICATE REQUEST", forged)))
 
 
 @given(
@@ -114,7 +115,14 @@ def test_names_are_written_as_the_library_writes_them(common_name, hosts, emails
 
 
 @pytest.mark.parametrize("curve", [ec.SECP192R1(), ec.SECP256K1()])
-async def test_a_csr_for_a_key_on_another_curve_is_refused(curve):
+def test_a_csr_for_a_key_on_another_curve_is_refused(curve):
     made = x509.CertificateSigningRequestBuilder(ISSUER).sign(ec.generate_private_key(curve), SHA256())
     with pytest.raises(BadRequest, match="unknown key type"):
-        await read_csr(Together(), pem("CERTIFICATE REQUEST", der_of(made)))
+        alone(read_csr(pem("CERTIFICATE REQUEST", der_of(made))))
+
+
+@given(st.lists(st.sampled_from([0, 1, 127, 128, 255, 256, 65_535, 65_536]), min_size=1, max_size=5))
+def test_each_part_of_an_element_is_found(lengths):
+    parts = [element(OCTET_STRING, bytes([0x80 + number]) * length) for number, length in enumerate(lengths)]
+    whole = element(SEQUENCE, b"".join(parts))
+    assert [part(whole, number) for number in range(len(parts))] == parts

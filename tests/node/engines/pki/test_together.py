@@ -2,7 +2,7 @@ import asyncio
 
 import pytest
 
-from strongroom_node.engines.pki.together import AT_ONCE_MAX, Together
+from strongroom_node.engines.pki.together import AT_ONCE_MAX, Together, alone
 
 
 async def test_each_gets_what_its_own_work_gives():
@@ -11,20 +11,39 @@ async def test_each_gets_what_its_own_work_gives():
     assert (found[0], type(found[1]), found[2]) == (1, ValueError, 3)
 
 
+def counting(taken, name, steps):
+    for step in range(steps):
+        taken.append(f"{name}{step}")
+        yield
+    return int(name)
+
+
+async def test_all_take_a_step_before_any_takes_the_next():
+    together, taken = Together(), []
+    work = [together.follow(counting(taken, *each)) for each in (("1", 3), ("x", 1), ("3", 2))]
+    found = await asyncio.gather(*work, return_exceptions=True)
+    assert taken == ["10", "x0", "30", "11", "31", "12"]
+    assert (found[0], type(found[1]), found[2]) == (1, ValueError, 3)
+
+
+def test_steps_can_be_taken_alone():
+    taken = []
+    assert (alone(counting(taken, "7", 2)), taken) == (7, ["70", "71"])
+
+
 async def test_others_have_their_turn_between_many():
     together, done, seen = Together(), [], []
-    work = [asyncio.create_task(together.run(done.append, number)) for number in range(2 * AT_ONCE_MAX + 1)]
+    work = [together.run(done.append, number) for number in range(2 * AT_ONCE_MAX + 1)]
     while len(done) < len(work):
         await asyncio.sleep(0)
         seen.append(len(done))
-    assert sorted(set(seen)) == [0, AT_ONCE_MAX, 2 * AT_ONCE_MAX, 2 * AT_ONCE_MAX + 1]
+    assert sorted(set(seen)) == [AT_ONCE_MAX, 2 * AT_ONCE_MAX, 2 * AT_ONCE_MAX + 1]
     assert done == list(range(len(work)))
 
 
 async def test_what_nobody_waits_for_is_left_out():
     together, done = Together(), []
-    first, second = (asyncio.create_task(together.run(done.append, number)) for number in range(2))
-    await asyncio.sleep(0)
+    first, second = (together.run(done.append, number) for number in range(2))
     first.cancel()
     await second
     with pytest.raises(asyncio.CancelledError):

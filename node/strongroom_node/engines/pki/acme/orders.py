@@ -24,11 +24,11 @@ from strongroom_node.engines.pki.acme.records import (
 from strongroom_node.engines.pki.acme.service import Call, answer, headers, role_of
 from strongroom_node.engines.pki.answers import chain_of
 from strongroom_node.engines.pki.asking import alternative_names, read_csr
-from strongroom_node.engines.pki.certifying import certify
+from strongroom_node.engines.pki.certifying import certify, issuing_by
 from strongroom_node.engines.pki.constraints import Allowed, Asked, decide
 from strongroom_node.engines.pki.contents import CSR
 from strongroom_node.engines.pki.engine import CERTIFICATES
-from strongroom_node.engines.pki.keypair import kind_of, public_der
+from strongroom_node.engines.pki.keypair import public_der
 from strongroom_node.engines.pki.lifetimes import NOT_AFTER_BOUNDS, Wish, read_moment, shown_moment
 from strongroom_node.engines.pki.names import is_host, written_address
 from strongroom_node.engines.pki.records import Role
@@ -109,7 +109,7 @@ def _decide(call: Call, identifiers: tuple[Identifier, ...], wish: Wish, asked: 
     limits = call.engine.limits(call.engine.issuer(call.engine.find_issuer(issuer)))
     role = _bounded(role, wish, limits.ttl_max, call)
     if limits.behavior == "err":
-        limits = limits._replace(behavior="truncate")  # these clients cannot ask for less time
+        limits = msgspec.structs.replace(limits, behavior="truncate")  # these clients cannot ask for less time
     found = decide(role, asked, "", limits, call.engine.now())
     if not isinstance(found, Allowed):
         raise Problem("rejectedIdentifier", f"{found[0].text} ({found[0].rule})")
@@ -189,13 +189,11 @@ async def finalize(call: Call) -> Response:
         raise Problem("orderNotReady", f"the order is {status_of(call, order)}, not ready")
     csr = await _read_csr(call, order)
     common = csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    asked = Asked(common_name=str(common[-1].value) if common else "", key=kind_of(csr.public))
+    asked = Asked(common_name=str(common[-1].value) if common else "", key=csr.kind)
     allowed = _decide(call, order.identifiers, Wish(0, order.not_before, order.not_after), asked)
     role_name, role, reference = role_of(call.request, call.engine, call.config)
-    issuer = call.engine.find_issuer(reference)
-    requester = f"{REQUESTER}{call.account_id}"
-    names = (role_name, requester)
-    made, store = await certify(call.engine, issuer, role, allowed, csr.key, names=names)
+    by, names = issuing_by(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
+    made, store = await call.engine.follow(by.signer.private, certify(by, role, allowed, csr.key, names))
     done = msgspec.structs.replace(order, serial=serial_key(made.serial))
     key = f"{call.account_id}/{name}"
     with call.engine.view.transaction() as tx:
@@ -220,11 +218,11 @@ async def _read_csr(call: Call, order: Order) -> CSR:
         text = pem("CERTIFICATE REQUEST", decode_base64url(str(call.data.get("csr", ""))))
     except Base64Invalid:
         raise Problem("badCSR", "csr is no base64url") from None
-    csr = await read_csr(call.engine.together, text)
+    csr = await call.engine.together.follow(read_csr(text))
     found = alternative_names(csr)
     common = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-    asked = {written_address(each) or each.lower() for each in (*found["names"], *found["addresses"], *common)}
-    if asked != {each.value for each in order.identifiers} or found["uris"] or found["others"]:
+    asked = {written_address(each) or each.lower() for each in (*found.names, *found.addresses, *common)}
+    if asked != {each.value for each in order.identifiers} or found.uris or found.others:
         raise Problem("badCSR", "the CSR has other names than the order")
     if call.account is not None and csr.key == public_der(_account_key(call)):
         raise Problem("badCSR", "a certificate must not have the account's key (RFC 8555, section 11.1)")

@@ -23,6 +23,7 @@ from strongroom_node.engines.pki.acme import challenges, orders, service
 from strongroom_node.engines.pki.acme.nonces import made_at, make_nonce
 from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.records import ACCOUNTS, Config
+from strongroom_node.engines.pki.certifying import issuing_by
 from strongroom_node.engines.pki.lifetimes import shown_moment
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.records import Records
@@ -142,15 +143,15 @@ async def test_an_order_gets_one_certificate(acme, client, monkeypatch):
     """Also if it is finalized twice at the same time, as a client does that was not answered soon enough."""
     _, order, _ = await client.order("a.test")
     await prove(client, order)
-    certify, answers = orders.certify, []
+    sign, answers = acme.engine.follow, []
 
-    async def finalized_meanwhile(*arguments, **more):
-        monkeypatch.setattr(orders, "certify", certify)
+    async def finalized_meanwhile(*arguments):
+        monkeypatch.setattr(acme.engine, "follow", sign)
         client.nonce = ""
         answers.append(await client.post(order["finalize"], {"csr": make_csr(["a.test"])}))
-        return await certify(*arguments, **more)
+        return await sign(*arguments)
 
-    monkeypatch.setattr(orders, "certify", finalized_meanwhile)
+    monkeypatch.setattr(acme.engine, "follow", finalized_meanwhile)
     status, problem, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"])})
     assert (status, problem["type"]) == (403, "urn:ietf:params:acme:error:orderNotReady")
     assert [answer[0] for answer in answers] == [200]
@@ -473,7 +474,7 @@ async def test_when_to_renew(acme, client):
 
 async def test_a_certificate_that_does_not_name_its_issuers_key_has_no_renewal_information(acme):
     """Such a one is here if it was made elsewhere with the same key, and revoked here."""
-    signer, now = acme.engine.signer(acme.engine.issuers().default), datetime.fromtimestamp(acme.engine.now(), UTC)
+    signer, now = issuing_by(acme.engine, "default").signer, datetime.fromtimestamp(acme.engine.now(), UTC)
     public, ends = signer.private.public_key(), now + timedelta(1)
     made = x509.CertificateBuilder(signer.name, x509.Name([]), public, 8, now, ends).sign(signer.private, SHA256())
     await acme.request("update", "revoke", {"certificate": made.public_bytes(Encoding.PEM).decode()})
