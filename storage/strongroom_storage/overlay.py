@@ -24,7 +24,7 @@ class Overlay:
         self.values[key] = value
 
     def add(self, values: Mapping[bytes, bytes | None], writer: int) -> None:
-        """The same for all that `writer` has written, until it is settled."""
+        """Lay what `writer` has written over its keys, until `settle` takes it away."""
         if self._order is not None:
             self._order.update([key for key in values if key not in self.values])
         self.values.update(values)

@@ -77,7 +77,7 @@ def _shown(
     common = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
     return {
         "common_name": str(common[-1].value) if common else "",
-        "names": list(names_of(certificate)),
+        "names": names_of(certificate),
         "not_before": shown_moment(int(certificate.not_valid_before_utc.timestamp())),
         "not_after": shown_moment(int(certificate.not_valid_after_utc.timestamp())),
         "issuer_id": stored.issuer,
@@ -150,7 +150,7 @@ def _places(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
 
 def _is_replaced(engine: PKIEngine, certificate: x509.Certificate, ends: int, latest: dict[str, list[str]]) -> bool:
     """True if a certificate that ends later has all names of this one. `latest` keeps the last of each name."""
-    names = list(names_of(certificate))
+    names = names_of(certificate)
     if not names:
         return False
     own = serial_key(certificate.serial_number)

@@ -7,7 +7,7 @@ from typing import Any, Final, TypeVar
 T = TypeVar("T")
 
 Steps = Generator[None, None, T]
-"""Work that yields between its steps. It runs outside of its request's task, so it opens no transaction."""
+"""Work that yields between its steps. It runs outside of its request's task, perhaps in a thread: it uses no store."""
 
 AT_ONCE_MAX: Final = 32
 """Requests whose work is done before others have their turn: 8 ms with P-256."""
@@ -50,7 +50,7 @@ class Together:
                     next(each[1])
                 except StopIteration as end:
                     each[0].set_result(end.value)
-                except Exception as error:  # noqa: BLE001  -- it is for whoever waits
+                except BaseException as error:  # noqa: BLE001  -- for whoever waits; a panic of the library is one too
                     each[0].set_exception(error)
                 else:
                     now.append(each)

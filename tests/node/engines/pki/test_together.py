@@ -26,6 +26,19 @@ async def test_all_take_a_step_before_any_takes_the_next():
     assert (found[0], type(found[1]), found[2]) == (1, ValueError, 3)
 
 
+async def test_a_panic_of_a_library_ends_its_own_work_only():
+    class Panic(BaseException):
+        pass
+
+    def panic():
+        raise Panic
+
+    together = Together()
+    work = [together.follow(counting([], "1", 2)), together.run(panic), together.run(int, "3")]
+    found = await asyncio.wait_for(asyncio.gather(*work, return_exceptions=True), 60)
+    assert (found[0], type(found[1]), found[2]) == (1, Panic, 3)
+
+
 def test_steps_can_be_taken_alone():
     taken = []
     assert (alone(counting(taken, "7", 2)), taken) == (7, ["70", "71"])
