@@ -16,6 +16,7 @@ from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 UNREADABLE: Final = (
     ValueError,
     TypeError,
+    KeyError,  # a TLS feature of which the library knows no name
     UnsupportedAlgorithm,
     x509.InvalidVersion,
     x509.DuplicateExtension,

@@ -4,6 +4,7 @@ import ssl
 
 import pytest
 import trustme
+from cryptography import x509
 from support.certificates import Authority, unknown
 from support.mounted import Clock, Mounted, a_mount, open_memory
 
@@ -71,6 +72,12 @@ def test_a_key_that_cannot_be_read_is_refused(read, damage):
 def test_a_certificate_that_cannot_be_read_is_refused(damage):
     with pytest.raises(ValueError, match="no certificate"):
         read_certificates(damaged(damage))
+
+
+def test_a_certificate_with_an_unknown_tls_feature_is_refused():
+    feature = x509.UnrecognizedExtension(x509.TLSFeature.oid, bytes.fromhex("3003020101"))
+    with pytest.raises(ValueError, match="no certificate"):
+        read_certificates(Authority().issue(extensions=[(feature, False)]).pem)
 
 
 @pytest.mark.parametrize("damage", [VERSION, UNKNOWN_CURVE, WRONG_POINT])

@@ -72,6 +72,8 @@ def read_csr(text: str) -> Steps[CSR]:
         made = CSR(csr.subject, csr.extensions, kind, public_as_written(public, kind, written))
         yield
         is_signed = _is_signed(csr, public if kind.type == "ec" else None, signed)
+    except KeyError as error:
+        raise BadRequest(f"certificate request could not be parsed: unknown TLS feature {error}") from None
     except UNREADABLE as error:
         raise BadRequest(f"certificate request could not be parsed: {str(error)[:200]}") from None
     if not is_signed:
@@ -102,8 +104,8 @@ def _is_signed(csr: x509.CertificateSigningRequest, elliptic: ec.EllipticCurvePu
     return True
 
 
-def asked_for(request: Request, role: Role, csr: CSR | None = None) -> Asked:
-    """What a request asks for. Raises BadRequest."""
+def asked_for(request: Request, role: Role, csr: CSR | None = None, *, is_verbatim: bool = False) -> Asked:
+    """What a request asks for; `is_verbatim` if the CSR's subject is taken over. Raises BadRequest."""
     given = request.fields  # none of these has a default
     common_name, serial_number = given.get("common_name") or "", given.get("serial_number") or ""
     user_ids = given.get("user_ids") or ()
@@ -127,6 +129,7 @@ def asked_for(request: Request, role: Role, csr: CSR | None = None) -> Asked:
         key=None if csr is None else csr.kind,
         exclude_common_name=bool(given.get("exclude_cn_from_sans")),
         source=names.source,
+        keeps_subject=is_verbatim,
     )
 
 

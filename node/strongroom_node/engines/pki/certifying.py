@@ -6,10 +6,10 @@ from strongroom_node.engines.pki.addresses import addresses_of
 from strongroom_node.engines.pki.constraints import Allowed
 from strongroom_node.engines.pki.contents import CSR, leaf_contents
 from strongroom_node.engines.pki.engine import ISSUING, OpenIssuer, PKIEngine, open_issuer
-from strongroom_node.engines.pki.inventory import entries_of, found_by, put_certificate
+from strongroom_node.engines.pki.inventory import entries_of, found_by, names_of, put_certificate
 from strongroom_node.engines.pki.records import Addresses, Role
 from strongroom_node.engines.pki.serials import new_serial
-from strongroom_node.engines.pki.signing import Issued, Signer, SigningWay
+from strongroom_node.engines.pki.signing import Issued, Signer, SigningWay, read_back
 from strongroom_node.engines.pki.together import Steps
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.intents import Write
@@ -49,9 +49,9 @@ def certify(
     yield
     way = SigningWay(role.signature_bits, role.use_pss)
     made = yield from by.signer.certificate(contents, new_serial(by.now), key, way)
+    found = found_by(allowed.hosts, allowed.addresses) if verbatim is None else names_of(read_back(made))
     if role.no_store:
         return made, None
-    found = None if verbatim is not None else found_by(allowed.hosts, allowed.addresses)
     entries = entries_of(made, by.name, *names, names=found)
 
     def store(tx: Transaction) -> None:

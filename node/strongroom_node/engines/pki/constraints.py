@@ -28,8 +28,8 @@ NAMES_MAX: Final = 100
 """Names of one certificate; each is an entry of the inventory."""
 
 URI_BYTES_MAX: Final = 2048
-COMMON_NAME_CHARACTERS_MAX: Final = 64
-"""RFC 5280, appendix A.1, ub-common-name."""
+COMMON_NAME_BYTES_MAX: Final = 64
+"""RFC 5280, appendix A.1, ub-common-name; the library counts the bytes of UTF-8."""
 
 ASKED_CHARACTERS_MAX: Final = 64 << 10
 """Of all that a request names together: as much as a CSR may have. Each name is compared with each of the role's."""
@@ -51,6 +51,7 @@ _NO_COMMON_NAME: Final = Refusal(
     'unless "require_cn" is set to false',
     "require_cn: there is no common name",
 )
+_TOO_LONG: Final = f"the common name has more than {COMMON_NAME_BYTES_MAX} bytes"
 _NO_WISH: Final = Wish()
 _NO_TIME: Final = Lifetime(0, 1)
 
@@ -78,6 +79,8 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
     key: KeyKind | None = None
     exclude_common_name: bool = False
     source: str = "the API"
+    keeps_subject: bool = False
+    """Whether the subject is the CSR's as it stands, so that none is written."""
 
 
 class Allowed(msgspec.Struct, frozen=True, kw_only=True):
@@ -131,7 +134,7 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
     except Refused as refused:
         refusals.append(refused.refusal)
     refusals += _user_ids(role, asked.user_ids)
-    refusals += _size(wanted, times)
+    refusals += _size(asked, wanted, times)
     if refusals:
         return tuple(refusals)
     others = tuple(map(read_other, asked.others))
@@ -173,11 +176,8 @@ def _sorted_names(asked: Asked) -> tuple[Allowed, list[str], list[Refusal]]:
             elif not is_common:
                 warnings.append(f"{name} is no host name, and left out")
     common_name = asked.common_name
-    if len(common_name) > COMMON_NAME_CHARACTERS_MAX:
-        warnings.append(
-            f"the common name has more than {COMMON_NAME_CHARACTERS_MAX} characters, so it stands among the "
-            "alternative names only"
-        )
+    if len(common_name.encode()) > COMMON_NAME_BYTES_MAX and not asked.keeps_subject:
+        warnings.append(f"{_TOO_LONG}, so it stands among the alternative names only")
         common_name = ""
     sorted_names = Allowed(
         common_name=common_name,
@@ -367,7 +367,7 @@ def _user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[Refusal]:
             yield Refusal(f"user_id {user_id} is not allowed by this role", "allowed_user_ids: no pattern fits")
 
 
-def _size(wanted: Allowed, times: Lifetime) -> Iterator[Refusal]:
+def _size(asked: Asked, wanted: Allowed, times: Lifetime) -> Iterator[Refusal]:
     """What no role can allow."""
     if times.begins >= times.ends:
         relation = "equal to" if times.begins == times.ends else "later than"
@@ -379,3 +379,12 @@ def _size(wanted: Allowed, times: Lifetime) -> Iterator[Refusal]:
     names = (*wanted.hosts, *wanted.emails, *wanted.addresses, *wanted.uris)
     if len(names) > NAMES_MAX:
         yield _TOO_MANY
+    if asked.common_name != wanted.common_name and not _is_among(asked.common_name, wanted):
+        yield Refusal(_TOO_LONG, "common_name: a longer one fits into no subject, and has to be an alternative name")
+
+
+def _is_among(name: str, wanted: Allowed) -> bool:
+    try:
+        return name in wanted.emails or to_ascii(name) in wanted.hosts
+    except NameInvalid:
+        return False

@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, ExtensionOID, NameOID
 
 from strongroom_node.engines.pki import der
-from strongroom_node.engines.pki.constraints import Allowed, KeyKind
+from strongroom_node.engines.pki.constraints import COMMON_NAME_BYTES_MAX, Allowed, KeyKind
 from strongroom_node.engines.pki.policies import read_oid, read_policy
 from strongroom_node.engines.pki.records import Addresses, Role
 from strongroom_node.sdk.errors import BadRequest
@@ -82,8 +82,6 @@ _OURS: Final = frozenset(
 NOBODY: Final = x509.Name([]).public_bytes()
 """The subject that says nothing, in DER."""
 _COMMON_NAME: Final = bytes.fromhex("0603550403")
-_COMMON_NAME_BYTES_MAX: Final = 64
-"""The library refuses a longer one."""
 _HOST: Final = 0x82
 """A dNSName among the alternative names (RFC 5280, section 4.2.1.6)."""
 
@@ -124,7 +122,7 @@ def subject(role: Role, allowed: Allowed) -> x509.Name:
 def _encoded_subject(role: Role, allowed: Allowed) -> bytes:
     """The same in DER. Most have a common name alone, which goes behind what all subjects of the role say."""
     name = allowed.common_name.encode()
-    if allowed.serial_number or allowed.user_ids or not 0 < len(name) <= _COMMON_NAME_BYTES_MAX:
+    if allowed.serial_number or allowed.user_ids or not 0 < len(name) <= COMMON_NAME_BYTES_MAX:
         return subject(role, allowed).public_bytes()
     own = _COMMON_NAME + der.element(der.UTF8_STRING, name)
     return der.element(der.SEQUENCE, _of_role(role)[1] + der.element(der.SET, der.element(der.SEQUENCE, own)))

@@ -110,7 +110,7 @@ async def _answered(
 ) -> Response:
     """Decide, make the key, sign, store, answer. A dry run ends after the first."""
     form, by = check_format(request.get("format")), issuing_by(engine, request.get("issuer_ref", role.issuer_ref))
-    asked, limits = asked_for(request, role, csr), engine.limits(by.issuer)
+    asked, limits = asked_for(request, role, csr, is_verbatim=is_verbatim), engine.limits(by.issuer)
     found = decide(filled_role(engine, request, role), asked, _caller(request), limits, by.now)
     if isinstance(found, Allowed) and (warnings := _not_believed(by.way, found.hosts)):
         found = msgspec.structs.replace(found, warnings=(*found.warnings, *warnings))

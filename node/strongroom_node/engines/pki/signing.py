@@ -18,7 +18,8 @@ from strongroom_node.engines.pki import der
 from strongroom_node.engines.pki.contents import Contents
 from strongroom_node.engines.pki.keypair import HASHES, Private, family, wanted_hash_bits
 from strongroom_node.engines.pki.together import Steps
-from strongroom_node.sdk.certificates import der_of
+from strongroom_node.sdk.certificates import UNREADABLE, der_of, readable
+from strongroom_node.sdk.errors import BadRequest
 
 _VERSION_3: Final = bytes.fromhex("a003020102")
 _EXTENSIONS: Final = 0xA3
@@ -45,6 +46,14 @@ class Issued(msgspec.Struct, frozen=True):
 def issued(certificate: x509.Certificate) -> Issued:
     """A certificate that was read."""
     return Issued(der_of(certificate), certificate.serial_number, int(certificate.not_valid_after_utc.timestamp()))
+
+
+def read_back(made: Issued) -> x509.Certificate:
+    """A certificate that was made here. Raises BadRequest: some extensions are checked in it, and not in a CSR."""
+    try:
+        return readable(x509.load_der_x509_certificate(made.der))
+    except UNREADABLE as error:
+        raise BadRequest(f"an extension of the CSR is not valid in a certificate: {str(error)[:200]}") from None
 
 
 class Signer:

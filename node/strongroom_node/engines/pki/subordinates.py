@@ -56,13 +56,13 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
     role = authority_role(request)
     role = msgspec.structs.replace(role, use_csr_common_name=not request.get("common_name", ""))
     limits = msgspec.structs.replace(engine.limits(issuer), behavior="permit")
-    found = decide(role, asked_for(request, role, csr), "", limits, by.now)
+    taken_over = csr if request.get("use_csr_values", False) else None
+    found = decide(role, asked_for(request, role, csr, is_verbatim=taken_over is not None), "", limits, by.now)
     if not isinstance(found, Allowed):
         raise BadRequest(*found[0])
     below = None if issuer.path_length is None else issuer.path_length - 1
     depth = path_length(request, below)
     permitted = tuple(request.get("permitted_dns_domains", ()))
-    taken_over = csr if request.get("use_csr_values", False) else None
     contents = authority_contents(role, found, by.addresses, depth, permitted, taken_over)
     engine.require_active()
     way = SigningWay(request.get("signature_bits"), request.get("use_pss", False))

@@ -113,6 +113,29 @@ def test_a_common_name():
     assert refused(exclude_common_name=True, common_name="evil.com")[1] == "allowed_domains"
 
 
+@pytest.mark.parametrize(
+    ("name", "more"),
+    [("a" * 60 + ".example.com", {"exclude_common_name": True}), ("Ann " * 17, {}), ("Zoë " + "é" * 30, {})],
+)
+def test_a_long_common_name_is_refused_if_it_would_stand_nowhere(name, more):
+    role = {"allow_any_name": True, "enforce_hostnames": False}
+    assert refused(role, common_name=name, **more) == ("the common name has more than 64 bytes", "common_name")
+    assert allowed(role, common_name=name, keeps_subject=True, **more).warnings == ()
+
+
+@pytest.mark.parametrize(
+    ("name", "more"),
+    [
+        ("é" * 30 + ".example.com", {}),
+        ("a" * 60 + "@b.example.com", {}),
+        ("a" * 60 + ".example.com", {"exclude_common_name": True, "names": ("a" * 60 + ".example.com",)}),
+    ],
+)
+def test_the_length_of_a_common_name_is_that_of_its_bytes(name, more):
+    found = allowed(common_name=name, **more)
+    assert (found.common_name, len(found.hosts + found.emails)) == ("", 1)
+
+
 def test_a_long_common_name_stands_among_the_alternative_names():
     name = "a" * 60 + ".example.com"
     found = allowed(common_name=name)

@@ -111,6 +111,24 @@ async def test_a_dry_run_tells_of_an_address_that_cannot_be_filled_in(authority,
         await refused(authority, "see config/cluster", common_name="a.example.com", **more)
 
 
+def raw_extension(number, value):
+    return x509.UnrecognizedExtension(x509.ObjectIdentifier(number), bytes.fromhex(value)), False
+
+
+@pytest.mark.parametrize("path", ["sign/r", "sign-verbatim", "root/sign-intermediate"])
+async def test_a_csr_with_an_unknown_tls_feature_is_refused(authority, role, path):
+    asked = csr(extensions=[raw_extension("1.3.6.1.5.5.7.1.24", "3003020101")])
+    await refused(authority, "unknown TLS feature 1", path, csr=asked)
+
+
+@pytest.mark.parametrize("path", ["sign-verbatim", "sign-verbatim/r", "root/sign-intermediate"])
+async def test_no_certificate_is_handed_out_that_cannot_be_read(authority, role, path):
+    await role(no_store=True)
+    asked = csr(extensions=[raw_extension("1.3.6.1.4.1.11129.2.4.3", "3000")])
+    await refused(authority, "not valid in a certificate", path, csr=asked, use_csr_values=True, ttl="1h")
+    assert len((await authority.body("list", "certs/"))["keys"]) == 1, "the root"
+
+
 async def test_a_new_key_and_its_certificate(authority, role):
     made = await authority.body("update", "issue/r", {"common_name": "a.example.com", "ip_sans": "10.0.0.1"})
     certificate, key = read(made), load_pem_private_key(made["private_key"].encode(), None)
