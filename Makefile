@@ -129,6 +129,7 @@ pki-full: $(READY) ## The authority's tests at full numbers, with zlint and pkil
 	@STRONGROOM_LINT="$(CURDIR)/$(READERS)/lint" STRONGROOM_PKILINT="$(CURDIR)/$(READERS)/pkilint/bin" STRONGROOM_CERTIFICATES=2000 \
 	  $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_readers.py
 	@STRONGROOM_CERTIFICATES=1000 STRONGROOM_QUESTIONS=10000 $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_cluster.py
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_peer.py
 
 .PHONY: database-full
 database-full: $(READY) ## Engine `database` at full numbers: 1,000 rotations, 200 cut off, 500 kills and stops (two hours)
