@@ -160,10 +160,11 @@ class Plan:
     seconds: float
     kind: str = "compare"
     """Of the result file."""
+    rounds: int = 3
 
 
 PLANS = {
     "short": Plan(short, 0.6),
     "full": Plan(full, 1.5),
-    "certificates": Plan(certificates, 1.5, "certificates"),
+    "certificates": Plan(certificates, 1.5, "certificates", rounds=7),  # single rounds of `sign` differ by a fifth
 }

@@ -107,7 +107,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--plan", choices=list(cases.PLANS), default="short", help="which cases")
     parser.add_argument("--only", action="append", choices=list(EVERY), help="of them, only this workload (repeatable)")
     parser.add_argument("--nodes", type=int, help="of them, only those with so many nodes")
-    parser.add_argument("--rounds", type=int, default=3, help="rounds a server; they alternate")
+    parser.add_argument("--rounds", type=int, help="rounds a server, which alternate; default: as the plan says")
     parser.add_argument("--seconds", type=float, help="length of one round; default: as the plan says")
     parser.add_argument(
         "--no-footprint", dest="footprint", action="store_false", help="leave out what a node takes at rest"
@@ -116,7 +116,7 @@ def main(arguments: Sequence[str]) -> int:
     add_configuration(parser)
     options = parser.parse_args(arguments)
     plan = cases.PLANS[options.plan]
-    options.seconds = options.seconds or plan.seconds
+    options.seconds, options.rounds = options.seconds or plan.seconds, options.rounds or plan.rounds
     chosen = [
         case
         for case in plan.cases()

@@ -174,6 +174,21 @@ def soaked(result: Result) -> list[Part]:
     return [conditions(result), text, Table(lines), *promises(result)]
 
 
+def certified(result: Result) -> list[Part]:
+    rows = [(Case(**row["case"]), row) for row in result["rows"]]
+    return [conditions(result), closed_table(rows), *promises(result)]
+
+
+def grown(result: Result) -> list[Part]:
+    lines = [["", "measured", "at most"]]
+    for row in result["rows"]:
+        value, bound = row["value"], row["at most"]
+        shown = f"{value:,}" if isinstance(value, int) else f"{value:,.2f}"
+        lines.append([row["name"], shown, f"{bound:,.2f}" if bound else ""])
+    text = f"One process without a network, with {result['method']['certificates']:,} certificates stored, and then as many revoked:"
+    return [conditions(result), text, Table(lines), *promises(result)]
+
+
 def credentialed(result: Result) -> list[Part]:
     return [conditions(result), users_table(result["method"], result["row"]), *promises(result)]
 
@@ -193,7 +208,8 @@ def users_table(method: dict[str, Any], row: dict[str, Any]) -> Table:
 
 KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("compare", "Beside OpenBao", compared),
-    ("certificates", "Certificates beside OpenBao", compared),
+    ("certificates", "Certificates beside OpenBao", certified),
+    ("authority", "A large authority", grown),
     ("databases", "Short-lived users of a database", credentialed),
     ("profile", "Where the time goes", profiled),
     ("scale", "With a million", scaled),
