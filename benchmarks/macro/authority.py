@@ -1,6 +1,6 @@
 """One authority with a million certificates, and one with a million revoked ones: what a request, a list and tidying cost then.
 
-One process without a network. Everything is told in CPU time, which a busy machine hardly changes. The certificates are written to the store
+One process without a network. Everything is told in CPU time. The certificates are written to the store
 as issuing writes them, but signed once: only their serial numbers differ.
 """
 
@@ -79,14 +79,15 @@ async def add(pki: Mounted, count: int, ttl: str, *, revoked: bool = False) -> N
         pki.clock.advance(1)
 
 
-async def cpu_ms(ask: Callable[[], Awaitable[Any]], times: int = ASKED) -> float:
-    """CPU time of one of many requests, the median."""
-    spent = []
+async def cpu_ms(*asks: Callable[[], Awaitable[Any]], times: int = ASKED) -> list[float]:
+    """CPU time of each kind of request, the median of many. They take turns, so that a slow minute hits all."""
+    spent: list[list[float]] = [[] for _ in asks]
     for _ in range(times):
-        began = time.process_time()
-        await ask()
-        spent.append((time.process_time() - began) * 1000)
-    return statistics.median(spent)
+        for ask, own in zip(asks, spent, strict=True):
+            began = time.process_time()
+            await ask()
+            own.append((time.process_time() - began) * 1000)
+    return [statistics.median(own) for own in spent]
 
 
 async def turns(until: "asyncio.Task[Any]", ask: Callable[[], Awaitable[Any]]) -> list[float]:
@@ -108,17 +109,17 @@ def p99(found: Sequence[float]) -> float:
 
 async def stored(folder: Path, many: int) -> Iterator[tuple[str, float, float]]:
     """With many stored certificates: figures with their bounds, 0 for none."""
-    pki = await mounted(folder)
+    small, pki = await mounted(folder / "small"), await mounted(folder / "large")
 
-    async def issue() -> None:
-        assert await pki.body("update", "issue/r", {"common_name": "b.example.com"}) is not None
+    async def issue(by: Mounted = pki) -> None:
+        assert await by.body("update", "issue/r", {"common_name": "b.example.com"}) is not None
 
-    await add(pki, FEW, "24h")
-    before = await cpu_ms(issue)
+    await add(small, FEW, "24h")
     await add(pki, many // 2, "1h")
-    await add(pki, many // 2 - FEW, "24h")
-    after = await cpu_ms(issue)
-    page = await cpu_ms(lambda: pki.body("read", "inventory", {"name": "example.com", "limit": 100}), 50)
+    await add(pki, many // 2, "24h")
+    before, after = await cpu_ms(lambda: issue(small), issue)
+    await small.store.close()
+    (page,) = await cpu_ms(lambda: pki.body("read", "inventory", {"name": "example.com", "limit": 100}), times=50)
     pki.clock.advance(2 * 3600)
     wanted = {"tidy_cert_store": True, "safety_buffer": "1m"}
     began = time.process_time()
