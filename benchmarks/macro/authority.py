@@ -33,7 +33,8 @@ from strongroom_storage.crypto.entropy import random_bytes
 FEW, MANY = 1_000, 1_000_000
 BATCH = 1_000
 DAY = 86_400
-ASKED = 300
+ASKED = 3_000
+"""The first 200 requests after the store was filled in bulk take up to 1.4 times as long as all later ones."""
 
 GROWTH_MAX = 1.2
 PAGE_MS_MAX = 20.0
