@@ -122,7 +122,7 @@ acme-clients: $(READY) ## Build certbot, lego, acme-client and instant-acme, and
 READERS := .cache/pki-readers
 
 .PHONY: pki-full
-pki-full: $(READY) ## The authority's tests at full numbers, with zlint and pkilint (needs Go; half an hour)
+pki-full: $(READY) ## The authority's tests at full numbers, with zlint and pkilint (needs Go; some minutes)
 	@mkdir -p $(READERS)
 	@cd tests/compat/pki_lint && go build -o "$(CURDIR)/$(READERS)/lint" .
 	@test -x $(READERS)/pkilint/bin/lint_crl || { $(PYTHON) -m venv $(READERS)/pkilint && $(READERS)/pkilint/bin/pip install --quiet pkilint; }

@@ -10,13 +10,13 @@ Steps = Generator[None, None, T]
 """Work that yields between its steps. It runs outside of its request's task, perhaps in a thread: it uses no store."""
 
 AT_ONCE_MAX: Final = 32
-"""Requests whose work is done before others have their turn: 8 ms with P-256."""
+"""Requests whose work is done before others have their turn: 7 ms with P-256."""
 
 
 class Together:
     """A whole certificate needs more code and tables than the processor's caches hold; one step of it does not.
 
-    Where 32 requests do each step one after the other, a certificate takes a third less processor time.
+    Where 32 requests do each step one after the other, a certificate takes a quarter to a third less processor time.
     """
 
     def __init__(self) -> None:
