@@ -1,6 +1,6 @@
 """Writes that are not applied yet, laid over the store, so that a transaction sees them."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
 from sortedcontainers import SortedList
 
@@ -17,18 +17,12 @@ class Overlay:
         self._writers: dict[bytes, int] = {}
         self._order: SortedList[bytes] | None = None
 
-    def set(self, key: bytes, value: bytes | None) -> None:
-        """Lay a value, or a deletion, over a key."""
+    def set(self, key: bytes, value: bytes | None, writer: int = 0) -> None:
+        """Lay a value, or a deletion, over a key. `writer` says on whose behalf."""
         if self._order is not None and key not in self.values:
             self._order.add(key)
         self.values[key] = value
-
-    def add(self, values: Mapping[bytes, bytes | None], writer: int) -> None:
-        """Lay what `writer` has written over its keys, until `settle` takes it away."""
-        if self._order is not None:
-            self._order.update([key for key in values if key not in self.values])
-        self.values.update(values)
-        self._writers.update(dict.fromkeys(values, writer))
+        self._writers[key] = writer
 
     def settle(self, keys: Iterable[bytes], writer: int) -> None:
         """Take away what `writer` laid, except where a later writer has laid over it."""

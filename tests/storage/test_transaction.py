@@ -91,7 +91,7 @@ def test_an_overlay_settles_only_what_its_writer_laid(steps: list[tuple[bytes, b
     overlay, model = Overlay(), {}
     for number, (key, is_deletion, settles) in enumerate(steps):
         value = None if is_deletion else bytes([number])
-        overlay.add({key: value}, number)
+        overlay.set(key, value, number)
         model[key] = (number, value)
         if settles == 2:
             overlay.seek(b"")  # begins to keep an order

@@ -166,7 +166,8 @@ class Barrier:
         self._transactions += 1
         self._unsettled += 1
         writer = self._transactions
-        self.in_flight.add(writes, writer)
+        for key, value in writes.items():
+            self.in_flight.set(key, value, writer)
         committed.on_settled(partial(self._settle, committed, list(writes), writer, decoded))
         return committed
 
