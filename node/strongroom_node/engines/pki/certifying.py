@@ -49,10 +49,11 @@ def certify(
     yield
     way = SigningWay(role.signature_bits, role.use_pss)
     made = yield from by.signer.certificate(contents, new_serial(by.now), key, way)
-    found = found_by(allowed.hosts, allowed.addresses) if verbatim is None else names_of(read_back(made))
+    checked = None if verbatim is None else read_back(made)
     if role.no_store:
         return made, None
-    entries = entries_of(made, by.name, *names, names=found)
+    found = found_by(allowed.hosts, allowed.addresses) if checked is None else names_of(checked)
+    entries = entries_of(made, by.name, found, *names)
 
     def store(tx: Transaction) -> None:
         require_issuing(tx, by.name)

@@ -17,7 +17,7 @@ from strongroom_node.engines.pki.lifetimes import Limits
 from strongroom_node.engines.pki.records import Addresses, Cluster, Directory, Issuer, Key, ListConfig, Role
 from strongroom_node.engines.pki.signing import Signer, is_slow
 from strongroom_node.engines.pki.subtrees import Subtrees, subtrees
-from strongroom_node.engines.pki.together import Steps, Together, alone
+from strongroom_node.engines.pki.together import Steps, Together, alone, one_step
 from strongroom_node.sdk.certificates import pem
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
@@ -153,7 +153,7 @@ class PKIEngine(Engine):
 
     def way(self, issuer: OpenIssuer) -> list[OpenIssuer]:
         """An issuer and those above it, up to the root if that is here."""
-        return [open_issuer(self.view, name) for name in issuer.stored.way]
+        return [self.issuer(name) for name in issuer.stored.way]
 
     def find_issuer(self, reference: str) -> str:
         """The id of an issuer. Raises BadRequest."""
@@ -190,13 +190,13 @@ class PKIEngine(Engine):
         """Where the mount is found from outside."""
         return CLUSTER.get(self.view) or _NO_CLUSTER
 
-    def run(self, key: object, work: Callable[..., T], *args: Any) -> Awaitable[T]:
-        """Run work with a key: with an RSA key in a thread, with others beside the same work of other requests."""
-        return self.system.run_blocking(work, *args) if is_slow(key) else self.together.run(work, *args)
-
     def follow(self, key: object, steps: Steps[T]) -> Awaitable[T]:
-        """The same for work in steps."""
+        """Take steps with a key: with an RSA key in a thread, with others beside those of other requests."""
         return self.system.run_blocking(alone, steps) if is_slow(key) else self.together.follow(steps)
+
+    def run(self, key: object, work: Callable[..., T], *args: Any) -> Awaitable[T]:
+        """The same for work of one step."""
+        return self.follow(key, one_step(work, *args))
 
     def require_active(self) -> None:
         """Raise NotActive on a node that may not write, before anything that takes long or cannot be repeated."""

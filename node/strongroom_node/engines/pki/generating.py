@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.contents import (
     subject,
 )
 from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, KEY_DIRECTORY, PKIEngine, directory
-from strongroom_node.engines.pki.inventory import entries_of, put_certificate
+from strongroom_node.engines.pki.inventory import entries_of, names_of, put_certificate
 from strongroom_node.engines.pki.keypair import Private
 from strongroom_node.engines.pki.keys import KEY_FIELDS, NO_KMS, found_key, make_key
 from strongroom_node.engines.pki.publishing import publish_missing
@@ -131,10 +131,11 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     signer = Signer(subject(role, found), private, x509.AuthorityKeyIdentifier.from_issuer_public_key(public))
     key_der = keypair.public_der(public)
     made = await engine.follow(private, signer.certificate(contents, new_serial(engine.now()), key_der, way))
+    certificate = x509.load_der_x509_certificate(made.der)
     with engine.view.transaction() as tx:
         key, _ = add_key(tx, private, request.get("key_name", ""))
-        issuer, _ = add_issuer(tx, x509.load_der_x509_certificate(made.der), name, _algorithm(private, way))
-        put_certificate(tx, entries_of(made, issuer))
+        issuer, _ = add_issuer(tx, certificate, name, _algorithm(private, way))
+        put_certificate(tx, entries_of(made, issuer, names_of(certificate)))
         key_name = directory(tx, KEY_DIRECTORY).names[key]
     await tx.commit()
     await publish_missing(engine)

@@ -9,7 +9,7 @@ from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.engine import CERTIFICATES
 from strongroom_node.engines.pki.names import is_host, read_address
 from strongroom_node.engines.pki.serials import serial_key
-from strongroom_node.engines.pki.signing import Issued, read_back
+from strongroom_node.engines.pki.signing import Issued
 from strongroom_storage.transaction import Transaction
 
 ENDS: Final = "end/"
@@ -48,12 +48,8 @@ def name_folder(name: str) -> str:
     return name if read_address(name) is not None else "/".join(reversed(name.split(".")))
 
 
-def entries_of(
-    made: Issued, issuer: str, role: str = "", requester: str = "", names: Iterable[str] | None = None
-) -> Entries:
-    """The record of a certificate, and its place in every index. Whoever knows its `names` spares reading it."""
-    if names is None:
-        names = names_of(read_back(made))
+def entries_of(made: Issued, issuer: str, names: Iterable[str], role: str = "", requester: str = "") -> Entries:
+    """The record of a certificate, and its place in every index; it is found by `names`."""
     stored = records.Certificate(certificate=made.der, issuer=issuer, role=role, requester=requester)
     serial = serial_key(made.serial)
     return {CERTIFICATES + serial: records.encode(stored)} | dict.fromkeys(index_keys(made.ends, serial, names), b"")

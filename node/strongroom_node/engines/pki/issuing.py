@@ -26,7 +26,6 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
 REFUSALS_MAX: Final = 20
-_OUTSIDE: Final = "clients will refuse {}: it is outside of the name constraints of the issuer"
 
 
 async def issue(engine: PKIEngine, request: Request) -> Response | None:
@@ -166,10 +165,8 @@ def _made(
 
 def _not_believed(way: Sequence[OpenIssuer], hosts: Sequence[str]) -> list[str]:
     """Warnings of hosts that clients refuse, since an authority on the way to the root may not vouch for them."""
-    found: list[str] = []
-    for each in way:
-        found += each.subtrees.outside(hosts)
-    return list(map(_OUTSIDE.format, dict.fromkeys(found)))
+    found = dict.fromkeys(host for each in way for host in each.subtrees.outside(hosts))
+    return [f"clients will refuse {host}: it is outside of the name constraints of the issuer" for host in found]
 
 
 async def _stored(engine: PKIEngine, data: dict[str, Any], store: Write | None) -> Response:

@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.engine import (
     find_issuer,
     open_issuer,
 )
-from strongroom_node.engines.pki.inventory import entries_of, put_certificate
+from strongroom_node.engines.pki.inventory import entries_of, names_of, put_certificate
 from strongroom_node.engines.pki.keypair import public_der
 from strongroom_node.engines.pki.lifetimes import shown_moment
 from strongroom_node.engines.pki.lists import entry
@@ -135,7 +135,7 @@ async def revoke_certificate(
             known = Revoked(authority=signer.authority, time=now, ends=ends, issuer=issuer, reason=reason)
             _note(tx, certificate.serial_number, known)
             if tx.get(CERTIFICATES + serial) is None:
-                put_certificate(tx, entries_of(issued(certificate), issuer))
+                put_certificate(tx, entries_of(issued(certificate), issuer, names_of(certificate)))
         elif known.authority != signer.authority:
             raise BadRequest(_SAME_NUMBER)
     await tx.commit()

@@ -16,10 +16,10 @@ from strongroom_node.engines.pki.contents import Contents, address_extensions, a
 from strongroom_node.engines.pki.der import extension
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.generating import AUTHORITY_FIELDS, SUBJECT_FIELDS, authority_role, path_length
-from strongroom_node.engines.pki.inventory import entries_of, put_certificate
+from strongroom_node.engines.pki.inventory import entries_of, names_of, put_certificate
 from strongroom_node.engines.pki.keypair import kind_of, public_der
 from strongroom_node.engines.pki.serials import new_serial
-from strongroom_node.engines.pki.signing import SigningWay
+from strongroom_node.engines.pki.signing import SigningWay, read_back
 from strongroom_node.sdk.certificates import UNREADABLE, is_authority, pem, pem_blocks, readable
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
@@ -67,9 +67,10 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
     engine.require_active()
     way = SigningWay(request.get("signature_bits"), request.get("use_pss", False))
     made = await engine.follow(by.signer.private, by.signer.certificate(contents, new_serial(by.now), csr.key, way))
+    entries = entries_of(made, name, names_of(read_back(made)))
     with engine.view.transaction() as tx:
         require_issuing(tx, name)
-        put_certificate(tx, entries_of(made, name))
+        put_certificate(tx, entries)
     await tx.commit()
     above = texts_of(by.way)
     data = certificate_data(made, issuer.text, above, form)

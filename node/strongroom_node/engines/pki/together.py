@@ -25,10 +25,8 @@ class Together:
 
     def follow(self, steps: Steps[T]) -> asyncio.Future[T]:
         """What `steps` return or raise. Each is taken when the other requests have come as far as this one."""
-        if self._waiting:
-            loop = self._waiting[0][0].get_loop()  # to ask for the running one is a system call
-        else:
-            loop = asyncio.get_running_loop()
+        loop = asyncio.get_running_loop()
+        if not self._waiting:
             loop.call_soon(self._work)
         done: asyncio.Future[T] = loop.create_future()
         self._waiting.append((done, steps))
@@ -36,7 +34,7 @@ class Together:
 
     def run(self, work: Callable[..., T], *args: Any) -> asyncio.Future[T]:
         """The same for work of one step."""
-        return self.follow(_one_step(work, args))
+        return self.follow(one_step(work, *args))
 
     def _work(self) -> None:
         now, self._waiting = self._waiting[:AT_ONCE_MAX], self._waiting[AT_ONCE_MAX:]
@@ -56,7 +54,8 @@ class Together:
                     now.append(each)
 
 
-def _one_step(work: Callable[..., T], args: tuple[Any, ...]) -> Steps[T]:
+def one_step(work: Callable[..., T], *args: Any) -> Steps[T]:
+    """A call as steps."""
     yield from ()
     return work(*args)
 
