@@ -44,19 +44,24 @@ def test_steps_can_be_taken_alone():
     assert (alone(counting(taken, "7", 2)), taken) == (7, ["70", "71"])
 
 
+async def request(together, *work):
+    return await together.run(*work)
+
+
 async def test_others_have_their_turn_between_many():
     together, done, seen = Together(), [], []
-    work = [together.run(done.append, number) for number in range(2 * AT_ONCE_MAX + 1)]
+    work = [asyncio.create_task(request(together, done.append, number)) for number in range(2 * AT_ONCE_MAX + 1)]
     while len(done) < len(work):
         await asyncio.sleep(0)
         seen.append(len(done))
-    assert sorted(set(seen)) == [AT_ONCE_MAX, 2 * AT_ONCE_MAX, 2 * AT_ONCE_MAX + 1]
+    assert sorted(set(seen)) == [0, AT_ONCE_MAX, 2 * AT_ONCE_MAX, 2 * AT_ONCE_MAX + 1]
     assert done == list(range(len(work)))
 
 
 async def test_what_nobody_waits_for_is_left_out():
     together, done = Together(), []
-    first, second = (together.run(done.append, number) for number in range(2))
+    first, second = (asyncio.create_task(request(together, done.append, number)) for number in range(2))
+    await asyncio.sleep(0)
     first.cancel()
     await second
     with pytest.raises(asyncio.CancelledError):
