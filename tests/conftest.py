@@ -22,6 +22,13 @@ settings.load_profile("default")
 os.environ["VAULT_WORKERS"] = "0"
 
 
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Deselect the tests that install programs from conda-forge, unless `-m` names their marker."""
+    if "interop" not in config.option.markexpr:
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("interop")])
+        items[:] = [item for item in items if not item.get_closest_marker("interop")]
+
+
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Fetch the servers that tests need before their time runs."""
     needed = {name for item in session.items for name in getattr(item, "fixturenames", ())}
