@@ -4,11 +4,14 @@ Source: https://kubernetes.io/docs/reference/kubernetes-api/authentication-resou
 """
 
 import json
+import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
+from http.server import ThreadingHTTPServer
 from typing import Any
 
+import trustme
 from joserfc import jwt
 from joserfc.jwk import RSAKey
 from support.fake_vault import Answer, Asked, FakeVault, running_fake
@@ -89,8 +92,19 @@ def _json(status: int, body: dict[str, Any]) -> Answer:
     return Answer(status, json.dumps(body).encode(), {"Content-Type": "application/json"})
 
 
+class _TLSServer(ThreadingHTTPServer):
+    def __init__(self, address: tuple[str, int], handler: Any, ca: trustme.CA) -> None:
+        super().__init__(address, handler)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        ca.issue_cert("127.0.0.1").configure_cert(context)
+        self.socket = context.wrap_socket(self.socket, server_side=True)
+
+
 @contextmanager
-def running_cluster_api() -> Iterator[FakeCluster]:
-    with running_fake(vault=FakeCluster()) as fake:
-        assert isinstance(fake, FakeCluster)
+def running_cluster_api(ca: trustme.CA | None = None) -> Iterator[FakeCluster]:
+    """Serve the fake API, over TLS if there is a CA to issue its certificate."""
+    fake = FakeCluster()
+    with running_fake(vault=fake) if ca is None else running_fake(_TLSServer, fake, ca=ca):
+        if ca is not None:
+            fake.address = fake.address.replace("http:", "https:")
         yield fake

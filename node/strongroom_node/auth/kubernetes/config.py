@@ -39,8 +39,6 @@ def _wanted(_before: Config | None, request: Request) -> Config:
             read_key(pem)
         except ValueError as error:
             raise BadRequest("data does not contain any valid public keys") from error
-    if request.get("disable_local_ca_jwt", False) and not request.get("kubernetes_ca_cert", ""):
-        raise BadRequest("kubernetes_ca_cert must be given when disable_local_ca_jwt is true")
     return Config(
         host=host,
         ca_cert=request.get("kubernetes_ca_cert", ""),
@@ -66,7 +64,7 @@ PATHS = CONFIG.paths(
     "config",
     fields={
         "kubernetes_host": Text("Host, host:port or URL of the cluster's API.", required=True),
-        "kubernetes_ca_cert": Text("Certificates in PEM that the API is trusted by; the pod's own if not given."),
+        "kubernetes_ca_cert": Text("CA certificates of the API, in PEM. Default: the pod's CA, else the system's."),
         "token_reviewer_jwt": Text(
             "Token for the TokenReview API; the pod's own if not given, else the token that logs in.", secret=True
         ),

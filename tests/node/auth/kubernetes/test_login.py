@@ -5,12 +5,13 @@ import json
 import pytest
 import trustme
 from joserfc import jws
-from support.fake_kubernetes import AUDIENCE, REVIEWS, public_pem
+from support.fake_kubernetes import AUDIENCE, REVIEWS, public_pem, running_cluster_api
 from support.fake_vault import running_fake
 
 from strongroom_node.auth.kubernetes import ENGINE
 from strongroom_node.auth.kubernetes import cluster as cluster_module
 from strongroom_node.auth.kubernetes import login as login_module
+from strongroom_node.sdk import web
 from strongroom_node.sdk.encoding import decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.request import Operation, Request
@@ -222,14 +223,27 @@ async def test_whose_token_asks(mount, cluster, tmp_path, monkeypatch):
         await login(mount, caller)
         assert bearer() == f"Bearer {token}"
     alone = {"kubernetes_host": cluster.address, "disable_local_ca_jwt": True}
-    with pytest.raises(BadRequest, match="kubernetes_ca_cert must be given when disable_local_ca_jwt is true"):
-        await mount.request("update", "config", alone)
-    authority = trustme.CA().cert_pem.bytes().decode()
-    await mount.request("update", "config", {**alone, "kubernetes_ca_cert": authority})
+    await mount.request("update", "config", alone)
     await login(mount, caller)
     assert bearer() == f"Bearer {caller}"
     del cluster.accounts[caller]
     await refused(mount, caller)
+
+
+async def test_without_a_ca_the_systems_cas_are_trusted(mount, tmp_path, monkeypatch):
+    system_ca, pod_ca = trustme.CA(), trustme.CA()
+    system_ca.cert_pem.write_to_path(tmp_path / "system.crt")
+    pod_ca.cert_pem.write_to_path(tmp_path / "ca.crt")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.crt"))
+    monkeypatch.setattr(cluster_module, "POD_FOLDER", tmp_path)
+    monkeypatch.setattr(cluster_module, "trusting", web.trusting)  # uncached, so that it reads SSL_CERT_FILE
+    with running_cluster_api(system_ca) as api:
+        await mount.request("update", "config", {"kubernetes_host": api.address, "disable_local_ca_jwt": True})
+        assert (await login(mount, api.token())).alias == "u-1"
+    with running_cluster_api(pod_ca) as api:
+        await mount.request("update", "config", {"kubernetes_host": api.address, "disable_local_ca_jwt": True})
+        with pytest.raises(UpstreamFailed, match="not trusted"):
+            await login(mount, api.token())
 
 
 async def test_an_api_that_fails_is_not_the_callers_mistake(mount, cluster):
