@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from support.conda import find_program
 from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE, DatabaseServer, folder, run
 from support.debian import Package, package
 
@@ -51,9 +52,13 @@ class Postgres(DatabaseServer):
 
 
 @contextmanager
-def running_postgres(**settings: str) -> Iterator[Postgres]:
-    """A server with the superuser `vaultadmin` and the database `app`. Skips the test where none can be had."""
-    server = package("postgres")
+def running_postgres(version: int | None = None, /, **settings: str) -> Iterator[Postgres]:
+    """Run a server with the superuser `vaultadmin` and the database `app`.
+
+    The default is Debian's server; the test is skipped if that is unavailable. A major `version` selects
+    conda-forge's build, and is for tests marked `interop`.
+    """
+    server = package("postgres") if version is None else _find_conda_server(version)
     home = folder("postgres-")
     try:
         run(["cp", "--archive", "--reflink=auto", _prepared(server), home / "data"])
@@ -65,6 +70,12 @@ def running_postgres(**settings: str) -> Iterator[Postgres]:
             made.stop()
     finally:
         shutil.rmtree(home)
+
+
+@functools.cache
+def _find_conda_server(version: int) -> Package:
+    # The root "/" leaves the library path alone: conda's programs find their own libraries.
+    return Package(Path("/"), find_program(f"postgresql-{version}", "postgres"))
 
 
 @functools.cache
