@@ -32,10 +32,10 @@ async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def read_mount(engine: "SystemEngine", request: Request) -> Response:
-    """One secrets engine."""
+    """Read a mount entry. Terraform reads auth methods here as `auth/<path>`, because `sys/auth` needs sudo."""
     path = request.get("path") + "/"
     mount = engine.parts.mounts.get(path)
-    if mount is None or mount.is_auth:
+    if mount is None:
         raise BadRequest(f"No secret engine mount at {path}")
     return Response(data=describe(mount), flat=True)
 
