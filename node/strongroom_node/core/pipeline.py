@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from strongroom_node.core.field_warnings import warn_of_ignored_fields
 from strongroom_node.core.logins import Logins
 from strongroom_node.core.mounts import no_route
 from strongroom_node.core.parts import Parts
@@ -23,9 +24,9 @@ from strongroom_node.sdk.errors import (
 )
 from strongroom_node.sdk.fields import Field, coerce_fields
 from strongroom_node.sdk.help import path_help
-from strongroom_node.sdk.path import VERBS, Handler, Path, Where
+from strongroom_node.sdk.path import VERBS, Handler, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
-from strongroom_node.sdk.response import WARNING_HEADER, Answer, Response, done_with_warning
+from strongroom_node.sdk.response import WARNING_HEADER, Answer, Response
 from strongroom_node.tokens.record import LAST_USE
 
 _ANSWERING = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN})
@@ -37,10 +38,6 @@ _HELP, _HEAD, _UPDATE, _ACTIVE = (
 )  # through the class they cost five times as much
 _NO_FIELDS: dict[str, Field] = {}
 _NO_TYPES: frozenset[str] = frozenset()
-_LISTING_QUERY = frozenset({"list", "scan", "after", "limit", "help"})
-_IGNORED = "Endpoint ignored these unrecognized parameters: [{}]"
-_NAMES_MAX, _NAME_LENGTH_MAX = 8, 64
-"""Of misspelt names that are looked up and told in a header, since both take longer than the names are."""
 
 
 class Pipeline:
@@ -211,19 +208,17 @@ class Pipeline:
         handler = declaration.again if request.written else declaration.handlers.get(request.operation)
         if handler is None:
             raise UnsupportedOperation(verbs=declaration.verbs)
-        captured = request.fields
         if request.data:
-            request.fields = coerce_fields(declaration.fields, request.data, captured)
+            request.fields = coerce_fields(declaration.fields, request.data, request.fields)
         response = await self._run(handler, route, request)
         if response is None:
             if request.operation in _ANSWERING:
                 raise NotFound
-            return _done(request, declaration, captured)
-        if request.operation in LISTS and response.data is not None:
+        elif request.operation in LISTS and response.data is not None:
             _check_list(response.data, request.page_limit)
-        if request.data and not declaration.arbitrary:
-            self._warn_of_ignored(request, declaration, captured, response)
-        return response
+        if not request.data or declaration.arbitrary or request.data.keys() <= declaration.effective_fields:
+            return response
+        return warn_of_ignored_fields(request, declaration, response)
 
     def _still(self, request: Request, route: Route | None) -> Route:
         """The route; for a change as it is now, as what is written for a mount that was another one could be lost.
@@ -262,22 +257,6 @@ class Pipeline:
         lockout.succeeded(route.mount, alias)
         return response
 
-    def _warn_of_ignored(
-        self, request: Request, declaration: Path, captured: dict[str, Any], response: Response
-    ) -> None:
-        known = declaration.fields
-        if request.data.keys() <= known.keys() and request.data.keys().isdisjoint(captured):
-            return
-        ignored = _ignored(request, declaration, captured)
-        if ignored:
-            response.warn(_IGNORED.format(" ".join(ignored)))
-        replaced = sorted(name for name in request.data if name in captured)
-        if replaced:
-            response.warn(
-                "Endpoint replaced the value of these parameters with the values captured from the endpoint's path: "
-                f"[{' '.join(replaced)}]"
-            )
-
     # --- token and wrap ------------------------------------------------------------------------------
 
     async def _finish(self, request: Request, route: Route, response: Response) -> Response:
@@ -297,13 +276,6 @@ class Pipeline:
         return response
 
 
-def _ignored(request: Request, declaration: Path, captured: dict[str, Any]) -> list[str]:
-    """The names of a request's data that mean nothing to the path."""
-    extra = _LISTING_QUERY if request.operation in LISTS else frozenset()
-    known = declaration.fields
-    return sorted(name for name in request.data if name not in known and name not in captured and name not in extra)
-
-
 def _limit_headers(response: Response, allowed: tuple[str, ...]) -> None:
     """Leave those headers of an engine's answer that its mount may send; the age of a file always."""
     names = {WARNING_HEADER.lower(), "last-modified", *(name.lower() for name in allowed)}
@@ -312,21 +284,6 @@ def _limit_headers(response: Response, allowed: tuple[str, ...]) -> None:
         headers = {**raw.headers, **headers}
         response.raw = Answer(raw.status, raw.body, raw.content_type)
     response.headers = {name: value for name, value in headers.items() if name.lower() in names}
-
-
-def _done(request: Request, declaration: Path, captured: dict[str, Any]) -> Response | None:
-    """Success without a body, where Vault tells no warnings: a header has them, which our command line prints."""
-    if declaration.arbitrary or request.data.keys() <= declaration.fields.keys():
-        return None
-    ignored = _ignored(request, declaration, captured)
-    shown = [name for name in ignored if len(name) <= _NAME_LENGTH_MAX][:_NAMES_MAX]
-    if not shown:
-        return None
-    from difflib import get_close_matches  # noqa: PLC0415  -- only mistakes need it
-
-    meant = [near[0] for name in shown if (near := get_close_matches(name, declaration.fields, n=1))]
-    text = _IGNORED.format(" ".join(shown)) + (f"; did you mean {', '.join(meant)}?" if meant else "")
-    return done_with_warning(text)
 
 
 def _check_list(data: dict[str, Any], limit: int) -> None:

@@ -91,6 +91,7 @@ def _is_allowed(value: Any, pattern: Any, field: Field | None) -> bool:
 
 def _read(field: Field, value: Any) -> Any:
     try:
+        field.check_size(value)
         return _UNREADABLE if value is None else field.meaning(value)
     except FieldInvalid:
         return _UNREADABLE

@@ -12,6 +12,15 @@ from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.spelling import folded
 
+LENGTH_MAX: Final = 1 << 20
+"""Default limit of a field, in characters. The store holds no larger record."""
+BASE64_LENGTH_MAX: Final = LENGTH_MAX * 3 // 2
+"""Limit of a field that holds a whole record in base64, with line breaks."""
+ITEMS_MAX: Final = 10_000
+"""Default limit of a list or map. Converting that many items takes about two milliseconds."""
+BULK_LENGTH_MAX: Final = 256 << 20
+"""Limit of a payload such as a plaintext, which the listener's `max_request_size` normally bounds first."""
+
 
 class FieldInvalid(ValueError):
     """The value does not fit the field."""
@@ -22,6 +31,7 @@ class Field:
     """One declared input of a path: what it means, its default, whether it must be there.
 
     `query` marks an input of the URL's query; `secret` one that OpenAPI and help show as a password.
+    `max_length` limits a string in characters, and a list or map in bytes of JSON. `max_items` limits a list or map.
     """
 
     description: str = ""
@@ -31,10 +41,27 @@ class Field:
     secret: bool = False
     deprecated: bool = False
     choices: tuple[Any, ...] = ()
+    max_length: int = LENGTH_MAX
+    max_items: int = ITEMS_MAX
 
     schema: ClassVar[dict[str, Any]] = {}
     has_slash: ClassVar[bool] = False
     """Whether a URL that ends with this may have a slash there, and means the same."""
+    is_comma_separated: ClassVar[bool] = False
+    """Whether a string is split into items at its commas."""
+
+    def check_size(self, value: Any) -> None:
+        """Raise FieldInvalid if a value exceeds the field's limits. Call this before anything parses the value."""
+        if isinstance(value, str):
+            if len(value) > self.max_length:
+                raise FieldInvalid(f"value exceeds the limit of {self.max_length} characters")
+            if self.is_comma_separated and value.count(",") >= self.max_items:
+                raise FieldInvalid(f"value exceeds the limit of {self.max_items} items")
+        elif isinstance(value, (list, tuple, dict)):
+            if len(value) > self.max_items:
+                raise FieldInvalid(f"value exceeds the limit of {self.max_items} items")
+            if self.max_length < BULK_LENGTH_MAX and len(msgspec.json.encode(value)) > self.max_length:
+                raise FieldInvalid(f"value exceeds the limit of {self.max_length} bytes")
 
     def coerce(self, value: Any) -> Any:
         """The value in the field's type, or FieldInvalid."""
@@ -206,13 +233,14 @@ class StringList(Field):
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "array", "items": {"type": "string"}}
+    is_comma_separated = True
 
     def coerce(self, value: Any) -> Any:
         """Stripped items, empty ones dropped when cut from a string."""
         if isinstance(value, str):
             return [item.strip() for item in value.split(",") if item.strip()]
         if isinstance(value, (list, tuple)):
-            return [str(Text.coerce(_TEXT, item)).strip() for item in value]
+            return [(item if isinstance(item, str) else _TEXT.coerce(item)).strip() for item in value]
         if isinstance(value, (int, float)):
             return [str(Text.coerce(_TEXT, value))]
         raise FieldInvalid(f"expected a list of strings, got {_kind(value)}")
@@ -223,6 +251,7 @@ class KeyValue(Field):
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "object", "additionalProperties": {"type": "string"}}
+    is_comma_separated = True
 
     def coerce(self, value: Any) -> Any:
         """A dict of str to str."""
@@ -250,6 +279,7 @@ class Map(Field):
         if isinstance(value, str) and value.strip():
             text = value if value.lstrip().startswith("{") else _from_base64(value)
             value = _from_json(text)
+            self.check_size(value)
         value = _merged(value)
         if isinstance(value, dict):
             return value
@@ -261,6 +291,33 @@ class AnyValue(Field):
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {}
+
+
+class Placeholder(Field):
+    """A field that Vault declares and that has no effect here. The description says why, and names an alternative."""
+
+    __slots__ = ()
+
+    def is_set(self, value: Any) -> bool:
+        """Return whether a value asks for anything. Terraform sends empty values and defaults for omitted settings."""
+        return bool(value) and value not in ("0", "0s", "false", self.default)
+
+
+class Unsupported(Placeholder):
+    """A placeholder that rejects a value, because ignoring it would give a wrong result."""
+
+    __slots__ = ()
+
+    def coerce(self, value: Any) -> Any:
+        """Return None for an empty value, and raise FieldInvalid for any other."""
+        if self.is_set(value):
+            raise FieldInvalid(f"this field is not supported: {self.description}")
+
+
+class Ignored(Placeholder):
+    """A placeholder that accepts a value, with a warning in the response."""
+
+    __slots__ = ()
 
 
 def _pairs(text: str) -> list[str]:
@@ -322,6 +379,7 @@ def coerce_fields(
         if kind is None or value is None or name in found:
             continue
         try:
+            kind.check_size(value)
             found[name] = kind.coerce(value)
         except FieldInvalid as error:
             raise BadRequest(f'Field validation failed: error converting input for field "{name}": {error}') from error

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.fields import Field, Ignored, Placeholder, Text
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
 
@@ -106,6 +106,8 @@ class Path:
     """The functions for the operations that there are."""
     needs_policy: bool = field(init=False, repr=False, compare=False)
     """Whether policies are asked, and a use of a limited token is counted."""
+    effective_fields: frozenset[str] = field(init=False, repr=False, compare=False)
+    """Names of the fields that a request may set without a warning."""
 
     def __post_init__(self) -> None:
         """List the handlers once; every request looks for one. Raises ValueError for what cannot be declared."""
@@ -121,8 +123,14 @@ class Path:
         if self.setting and not (self.read and self.update):
             raise ValueError(f"{self.pattern} is no setting: it cannot be read and written")
         if self.setting:
-            shown = {name: declared for name, declared in self.fields.items() if not declared.secret}
+            shown = {
+                name: declared
+                for name, declared in self.fields.items()
+                if not (declared.secret or isinstance(declared, Placeholder))
+            }
             object.__setattr__(self, "answer", {**shown, **self.answer})
+        effective = frozenset(name for name, declared in self.fields.items() if not isinstance(declared, Ignored))
+        object.__setattr__(self, "effective_fields", effective.difference(self.captures))
         given = {
             Operation.READ: self.read,
             Operation.HEAD: self.head,

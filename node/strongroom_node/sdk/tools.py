@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Field, FieldInvalid, Int, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, FieldInvalid, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -96,7 +96,7 @@ _RANDOM_FIELDS: Final[dict[str, Field]] = {
     "source": Text("platform, seal or all.", default="platform"),
 }
 _HASH_FIELDS: Final[dict[str, Field]] = {
-    "input": Text("What to hash, in base64.", required=True),
+    "input": Text("What to hash, in base64.", required=True, max_length=BULK_LENGTH_MAX),
     "algorithm": Text("sha2-224, sha2-256, sha2-384, sha2-512, or sha3- with the same sizes.", default="sha2-256"),
     "format": Text("hex or base64.", default="hex"),
 }

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 from strongroom_node.audit.auditing import new_device
 from strongroom_node.audit.table import Device
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, KeyValue, Place, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, Place, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -115,7 +115,7 @@ PATHS = (
     ),
     Path(
         "audit-hash/{path+}",
-        fields={**_PATH, "input": Text("The text to hash.", secret=True)},
+        fields={**_PATH, "input": Text("The text to hash.", secret=True, max_length=BULK_LENGTH_MAX)},
         update=hash_text,
         where=Where.ANY,
         help="Hash a text as an audit device does, to find it in its log.",

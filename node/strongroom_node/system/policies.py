@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.sdk.errors import NotFound
-from strongroom_node.sdk.fields import Text, WrittenName
+from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Text, WrittenName
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -91,7 +91,7 @@ async def password_generate(engine: "SystemEngine", request: Request) -> Respons
 
 _NAME = {"name": Text("Name of the policy.")}
 _CASELESS = {"name": WrittenName("Name of the policy.")}
-_TEXT = {"policy": Text("The policy, in HCL or JSON, or base64 of it.")}
+_TEXT = {"policy": Text("The policy, in HCL or JSON, or base64 of it.", max_length=BASE64_LENGTH_MAX)}
 
 PATHS = (
     Path("policies/acl", list=names, help="List the policies."),
@@ -108,7 +108,11 @@ PATHS = (
     Path("policy", read=old_names, list=old_names, help="List the policies; the older path."),
     Path(
         "policy/{name+}",
-        fields={**_CASELESS, **_TEXT, "rules": Text("The older name of policy.", deprecated=True)},
+        fields={
+            **_CASELESS,
+            **_TEXT,
+            "rules": Text("The older name of policy.", deprecated=True, max_length=BASE64_LENGTH_MAX),
+        },
         read=old_read,
         update=write,
         delete=delete,

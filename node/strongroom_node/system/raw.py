@@ -4,7 +4,7 @@ import base64
 from typing import TYPE_CHECKING
 
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
-from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -87,7 +87,11 @@ _QUERY = {
     "encoding": Text("base64 for values that are no text.", query=True),
     "after": Text("List only keys after this one.", query=True),
 }
-_FIELDS = {"path": Text("Key of the entry."), "value": Text("Value of the entry.", secret=True), **_QUERY}
+_FIELDS = {
+    "path": Text("Key of the entry."),
+    "value": Text("Value of the entry.", secret=True, max_length=BASE64_LENGTH_MAX),
+    **_QUERY,
+}
 
 PATHS = (
     # No field names the entry here: a policy is asked for the path, and denies by it.

@@ -157,7 +157,7 @@ PATHS = LISTS.paths(
     "crls/{name}",
     fields={
         "name": Name("Name of the list."),
-        "crl": Text("The list, in PEM."),
+        "crl": Text("The list, in PEM.", max_length=LIST_BYTES_MAX),
         "url": Text("Where the list is fetched, now and again from time to time."),
     },
     read=read,

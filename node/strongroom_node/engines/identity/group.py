@@ -25,6 +25,9 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.timestamps import format_micros
 from strongroom_storage.transaction import Transaction
 
+MEMBERS_MAX: Final = 250_000
+"""Members that one request may list: as many strings as the listener accepts in a body by default."""
+
 _LEAVE_STEP: Final = 5000
 """Memberships that one transaction ends when a group is removed."""
 
@@ -240,7 +243,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "type": Text("internal or external; cannot be changed."),
     "metadata": KeyValue("Notes on the group, for people and for policy templates."),
     "policies": StringList("Policies that every member gets at once."),
-    "member_entity_ids": StringList("Ids of the entities in the group."),
+    "member_entity_ids": StringList(
+        "Ids of the entities in the group.", max_items=MEMBERS_MAX, max_length=MEMBERS_MAX * 64
+    ),
     "member_group_ids": StringList("Ids of the groups in the group."),
 }
 _ID: Final[dict[str, Field]] = {"id": Text("Id of the group.")}

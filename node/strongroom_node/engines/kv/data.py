@@ -24,7 +24,7 @@ from strongroom_node.engines.kv.merge_patch import merge_patch
 from strongroom_node.engines.kv.record import Config, Secret, Version
 from strongroom_node.engines.kv.upgrade import versioned
 from strongroom_node.sdk.errors import BadRequest, NotFound
-from strongroom_node.sdk.fields import FieldInvalid, Int, Map, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, FieldInvalid, Int, Map, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import WRITES, Request
 from strongroom_node.sdk.response import Response
@@ -184,7 +184,11 @@ PATHS = (
         fields={
             "path": Text("Location of the secret."),
             "version": Int("Version to read; the newest if not positive.", query=True),
-            "data": Map("The secret: a JSON object. A patch is merged into the newest version.", secret=True),
+            "data": Map(
+                "The secret: a JSON object. A patch is merged into the newest version.",
+                secret=True,
+                max_length=BULK_LENGTH_MAX,
+            ),
             "options": Map("`cas`: the version that must be the newest, 0 for a secret without versions."),
         },
         read=versioned(read),

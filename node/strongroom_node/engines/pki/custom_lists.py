@@ -19,7 +19,7 @@ from strongroom_node.sdk.certificates import UNREADABLE, pem, pem_blocks
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import AnyValue, Field, Int, StringList, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Field, Int, StringList, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -185,7 +185,10 @@ _COMMON: Final[dict[str, Field]] = {
 PATHS = (
     Path(
         "issuer/{issuer_ref}/resign-crls",
-        fields={**_COMMON, "crls": StringList("Lists in PEM, signed by this issuer's key.")},
+        fields={
+            **_COMMON,
+            "crls": StringList("Lists in PEM, signed by this issuer's key.", max_length=BULK_LENGTH_MAX),
+        },
         update=resign,
         where=Where.ANY,
         help="Combine revocation lists of several clusters.",
@@ -194,7 +197,11 @@ PATHS = (
         "issuer/{issuer_ref}/sign-revocation-list",
         fields={
             **_COMMON,
-            "revoked_certs": AnyValue("Entries: serial_number, revocation_time and extensions of each."),
+            "revoked_certs": AnyValue(
+                "Entries: serial_number, revocation_time and extensions of each.",
+                max_length=BULK_LENGTH_MAX,
+                max_items=ENTRIES_MAX,
+            ),
             "extensions": AnyValue("Further extensions of the list: id, critical, and value in base64."),
         },
         update=sign,

@@ -26,6 +26,8 @@ from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 USERNAME_TEMPLATE: Final = '{{ printf "%s-%s" (.DisplayName) (uuid) }}'
 NAME_BYTES_MAX: Final = 255
 """RabbitMQ's limit for names."""
+PERMISSIONS_LENGTH_MAX: Final = 256 << 10
+"""Enough for 3,000 virtual hosts, each of which costs one request to RabbitMQ for every new user."""
 
 _MARKS: Final = str.maketrans(dict.fromkeys("\\^$|*+?()[]{}", "_"))
 """Callers choose display names, and RabbitMQ puts users' names as they are into patterns that have `{username}`."""
@@ -138,8 +140,14 @@ PATHS = (
         fields={
             "name": Text("Name of the role."),
             "tags": Text("Tags of users, cut at commas."),
-            "vhosts": Text('Rights by virtual host, in JSON: {"/": {"configure": "", "write": ".*", "read": ".*"}}.'),
-            "vhost_topics": Text('Rights by virtual host and exchange, in JSON: {"/": {"amq.topic": {"read": ".*"}}}.'),
+            "vhosts": Text(
+                'Rights by virtual host, in JSON: {"/": {"configure": "", "write": ".*", "read": ".*"}}.',
+                max_length=PERMISSIONS_LENGTH_MAX,
+            ),
+            "vhost_topics": Text(
+                'Rights by virtual host and exchange, in JSON: {"/": {"amq.topic": {"read": ".*"}}}.',
+                max_length=PERMISSIONS_LENGTH_MAX,
+            ),
         },
         decide=_wanted_role,
         describe=_describe_role,

@@ -10,7 +10,7 @@ from strongroom_node.engines.transit.record import Key, Stamp
 from strongroom_node.engines.transit.text import decoded
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Text
 from strongroom_node.sdk.names import checked_name, is_name
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -65,7 +65,7 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "backup": Text("What backup gave.", secret=True),
+    "backup": Text("What backup gave.", secret=True, max_length=BULK_LENGTH_MAX),
     "force": Bool("Whether a key of that name is replaced, with all its versions."),
     "name": Text("Name of the key; that of the backup if not given."),
 }

@@ -9,7 +9,7 @@ import msgspec
 
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.sdk.errors import BadRequest, RequestError
-from strongroom_node.sdk.fields import AnyValue, Field, Int
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Field, Int
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.tools import INLINE_BYTES_MAX
@@ -46,7 +46,11 @@ T = TypeVar("T")
 One = TypeVar("One", bound=Item)
 P = TypeVar("P")
 
-BATCH_FIELDS: Final[dict[str, Field]] = {"batch_input": AnyValue("Items to work on, in place of the fields of one.")}
+BATCH_FIELDS: Final[dict[str, Field]] = {
+    "batch_input": AnyValue(
+        "Items to work on, in place of the fields of one.", max_length=BULK_LENGTH_MAX, max_items=ITEMS_MAX
+    )
+}
 STATUS_FIELDS: Final[dict[str, Field]] = {
     "partial_failure_response_code": Int("Status of an answer in which some items failed and some did not."),
 }
@@ -64,8 +68,6 @@ def read_items(request: Request, kind: type[T]) -> list[T]:
         raise BadRequest("failed to parse batch input: source data must be an array or slice")
     if not given:
         raise BadRequest("missing batch input to process")
-    if len(given) > ITEMS_MAX:
-        raise BadRequest(f"batch_input has more than {ITEMS_MAX} items")
     wanted = list[kind]  # type: ignore[valid-type]  # a type made of an argument
     try:
         return msgspec.convert(given, wanted)

@@ -28,7 +28,7 @@ from strongroom_node.engines.transit.record import Key
 from strongroom_node.engines.transit.text import decoded, json_base64, split
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -156,8 +156,8 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
     "name": Text("Name of the key."),
-    "ciphertext": Text("The ciphertext as it came from encrypting."),
-    "associated_data": Text("The associated data that were given to encrypt, in base64."),
+    "ciphertext": Text("The ciphertext as it came from encrypting.", max_length=BULK_LENGTH_MAX),
+    "associated_data": Text("The associated data that were given to encrypt, in base64.", max_length=BULK_LENGTH_MAX),
 }
 
 PATHS = (

@@ -28,7 +28,7 @@ from strongroom_node.engines.transit.record import Key
 from strongroom_node.engines.transit.text import decoded, json_prefix, json_text
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, Int, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Int, Text
 from strongroom_node.sdk.names import checked_name
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -164,7 +164,7 @@ ITEM_FIELDS: Final[dict[str, Field]] = {
     "context": Text("Context of a derived key, in base64."),
     "key_version": Int("Version to use; the newest if 0."),
 }
-_ASSOCIATED_FIELD: Final = Text("Data to authenticate and not to encrypt, in base64.")
+_ASSOCIATED_FIELD: Final = Text("Data to authenticate and not to encrypt, in base64.", max_length=BULK_LENGTH_MAX)
 
 PATHS = (
     Path(
@@ -174,7 +174,7 @@ PATHS = (
             **BATCH_FIELDS,
             **STATUS_FIELDS,
             "name": Text("Name of the key."),
-            "plaintext": Text("What to encrypt, in base64.", secret=True),
+            "plaintext": Text("What to encrypt, in base64.", secret=True, max_length=BULK_LENGTH_MAX),
             "associated_data": _ASSOCIATED_FIELD,
             "type": Text("Type of the key if it is made by this request.", default=KIND_DEFAULT),
             "convergent_encryption": Bool("Whether a key made by this request encrypts the same to the same."),

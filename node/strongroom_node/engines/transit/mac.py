@@ -26,7 +26,7 @@ from strongroom_node.engines.transit.signing import HASH_DEFAULT, HASHES
 from strongroom_node.engines.transit.text import decoded, join, split
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Field, Int, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -96,7 +96,7 @@ async def make(engine: TransitEngine, request: Request) -> Response | None:
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
     "name": Text("Name of the key."),
-    "input": Text("Data, in base64."),
+    "input": Text("Data, in base64.", max_length=BULK_LENGTH_MAX),
     "algorithm": Text("sha1, sha2-224 to sha2-512, or sha3-224 to sha3-512.", default=HASH_DEFAULT),
     "key_version": Int("Version to use; the newest if 0."),
 }

@@ -32,7 +32,7 @@ from strongroom_node.sdk.encoding import (
     encode_base64url,
 )
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, Int, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -183,7 +183,7 @@ def _what_to_verify(items: list[ToVerify]) -> bool:
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
     "name": Text("Name of the key."),
-    "input": Text("What is signed, in base64."),
+    "input": Text("What is signed, in base64.", max_length=BULK_LENGTH_MAX),
     "context": Text("Context of a derived key, in base64."),
     "hash_algorithm": Text("sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, or none.", default=HASH_DEFAULT),
     "algorithm": Text("Former name of hash_algorithm.", deprecated=True),

@@ -156,7 +156,7 @@ async def test_patch_needs_a_version_that_can_be_read(v2):
 )
 async def test_large_secrets_are_refused(v2, secret):
     for more in ({}, {"body": msgspec.json.encode({"data": secret})}):
-        with pytest.raises(BadRequest, match="the secret"):
+        with pytest.raises(BadRequest, match=r'the secret|"data": value exceeds the limit of 10000 items'):
             await v2.request("update", "data/a", {"data": secret}, **more)
 
 

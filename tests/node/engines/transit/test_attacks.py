@@ -151,7 +151,8 @@ async def test_base64_that_is_none(transit, text):
 async def test_oversized_batches(transit):
     await transit.key()
     items = [{"plaintext": ""}] * (batch.ITEMS_MAX + 1)
-    assert await transit.refusal("update", "encrypt/k", batch_input=items) == "batch_input has more than 10000 items"
+    error = await transit.refusal("update", "encrypt/k", batch_input=items)
+    assert error.endswith('"batch_input": value exceeds the limit of 10000 items')
     response, results = await transit.batch("encrypt/k", items[1:])
     assert response.status == 0
     assert len(results) == batch.ITEMS_MAX

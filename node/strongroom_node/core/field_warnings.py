@@ -1,0 +1,54 @@
+"""Warnings about request fields that had no effect."""
+
+from typing import Final
+
+from strongroom_node.sdk.fields import Ignored
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import LISTS, Request
+from strongroom_node.sdk.response import Response, done_with_warning
+
+_LIST_PARAMETERS: Final = frozenset({"list", "scan", "after", "limit", "help"})
+_UNRECOGNIZED: Final = "Endpoint ignored these unrecognized parameters: [{}]"
+_REPLACED: Final = (
+    "Endpoint replaced the value of these parameters with the values captured from the endpoint's path: [{}]"
+)
+_HEADER_NAMES_MAX: Final = 8
+_HEADER_NAME_LENGTH_MAX: Final = 64
+"""These bound the size of the warning header, and the time that the spelling suggestions take."""
+
+
+def warn_of_ignored_fields(request: Request, declaration: Path, response: Response | None) -> Response | None:
+    """Return the response with a warning for each field of the request that had no effect.
+
+    A field that works in Vault turns a 204 into a 200, because Vault's clients show only the warnings of a body.
+    """
+    captures = declaration.captures
+    recognized = {*declaration.fields, *captures, *(_LIST_PARAMETERS if request.operation in LISTS else ())}
+    unrecognized = sorted(request.data.keys() - recognized)
+    warnings = [
+        f"{name} has no effect: {field.description}"
+        for name, field in declaration.fields.items()
+        if isinstance(field, Ignored) and field.is_set(request.data.get(name))
+    ]
+    if response is None and not warnings:
+        return _warn_in_header(unrecognized, declaration)
+    if unrecognized:
+        warnings.append(_UNRECOGNIZED.format(" ".join(unrecognized)))
+    if replaced := sorted(request.data.keys() & captures):
+        warnings.append(_REPLACED.format(" ".join(replaced)))
+    response = response or Response()
+    for warning in warnings:
+        response.warn(warning)
+    return response
+
+
+def _warn_in_header(unrecognized: list[str], declaration: Path) -> Response | None:
+    """Return a 204, as Vault does for unknown fields, with a warning header that our CLI prints."""
+    names = [name for name in unrecognized if len(name) <= _HEADER_NAME_LENGTH_MAX][:_HEADER_NAMES_MAX]
+    if not names:
+        return None
+    from difflib import get_close_matches  # noqa: PLC0415  -- only mistakes need it
+
+    suggestions = [matches[0] for name in names if (matches := get_close_matches(name, declaration.fields, n=1))]
+    hint = f"; did you mean {', '.join(suggestions)}?" if suggestions else ""
+    return done_with_warning(_UNRECOGNIZED.format(" ".join(names)) + hint)

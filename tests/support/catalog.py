@@ -1,0 +1,27 @@
+"""A node with every built-in secrets engine and auth method mounted."""
+
+import re
+from collections.abc import Iterator
+
+from strongroom_node.auth import registry as auth_registry
+from strongroom_node.engines import registry as engine_registry
+from strongroom_node.sdk.path import Path
+
+PLACEHOLDER = "123456789012"  # valid as a name, a number and an AWS account
+_SINGLETONS = {"cubbyhole", "token"}
+
+
+async def mount_everything(node) -> None:
+    """Mount each type under its own name. KV version 2 is at `secret/` already."""
+    for name in engine_registry.BUILTIN.keys() - _SINGLETONS:
+        await node.ask("update", f"sys/mounts/{name}", type=name)
+    for name in auth_registry.BUILTIN.keys() - _SINGLETONS:
+        await node.ask("update", f"sys/auth/{name}", type=name)
+
+
+def list_paths(node) -> Iterator[tuple[str, Path]]:
+    """Yield each declared path with a URL that matches it."""
+    parts = node.core.parts
+    for prefix, mount in sorted(parts.mounts.all().items()):
+        for path in parts.router.of(mount).table.paths:
+            yield prefix + re.sub(r"\{\w+[+*]?\}", PLACEHOLDER, path.pattern), path
