@@ -41,7 +41,7 @@ def what_was_meant(path: str, mounts: Mapping[str, Body]) -> str:
     if not mounts or mount_of(path, mounts):
         return ""
     first, _, rest = path.partition("/")
-    stores = [mount for mount, about in mounts.items() if about.get("type") == "kv"]
+    stores = [mount for mount, about in mounts.items() if about.get("type") in ("kv", "generic")]
     near = similar(f"{first}/", stores)
     meant = f"{near[0]}{rest}" if near else f"{stores[0]}{path}" if len(stores) == 1 else ""
     reason = f"No engine that this token may use is mounted at {first}/."

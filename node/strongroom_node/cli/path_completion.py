@@ -76,7 +76,7 @@ def _mounts(context: Context, *, is_key: bool) -> set[str]:
     names = {
         path
         for path, mount in (engines if isinstance(engines, dict) else {}).items()
-        if not is_key or (isinstance(mount, dict) and mount.get("type") == "kv")
+        if not is_key or (isinstance(mount, dict) and mount.get("type") in ("kv", "generic"))
     }
     return names if is_key else names | {f"auth/{path}" for path in (methods if isinstance(methods, dict) else {})}
 

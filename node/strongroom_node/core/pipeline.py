@@ -7,7 +7,7 @@ from strongroom_node.core.field_warnings import warn_of_ignored_fields
 from strongroom_node.core.logins import Logins
 from strongroom_node.core.mounts import no_route
 from strongroom_node.core.parts import Parts
-from strongroom_node.core.router import Route
+from strongroom_node.core.router import Route, trim_trailing_slash
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.store import PolicyUnread
 from strongroom_node.sdk.cidr import address_in
@@ -105,6 +105,8 @@ class Pipeline:
         if route is None:
             return None
         mount = request.mount = route.mount
+        if mount.config.trim_request_trailing_slashes:  # before the policy check, or a slash would evade a denial
+            request.path = trim_trailing_slash(request.path, request.operation)
         request.relative = request.path[len(mount.path) :]
         found = route.match(request.relative, request.operation)
         if found is None:

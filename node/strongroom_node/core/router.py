@@ -18,6 +18,13 @@ from strongroom_storage.errors import StorageError
 
 MakeEngine = Callable[[Mount], tuple[EngineType, Engine]]
 
+_WRITES = frozenset({Operation.CREATE, Operation.UPDATE, Operation.PATCH})
+
+
+def trim_trailing_slash(path: str, operation: Operation) -> str:
+    """Apply the mount setting `trim_request_trailing_slashes`, which covers only writes, as in Vault."""
+    return path.removesuffix("/") if operation in _WRITES else path
+
 
 @dataclass(slots=True)
 class Route:
@@ -31,7 +38,9 @@ class Route:
     """Of the table's paths those with a name that may be spelled in several ways, by their `id`."""
 
     def match(self, relative: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
-        """The declared path that `relative` means."""
+        """Find the declaration of a path below the mount, and the fields that the path captures."""
+        if self.mount.config.trim_request_trailing_slashes:
+            relative = trim_trailing_slash(relative, operation)
         return self.table.match(relative, operation)
 
     def one(self, path: str) -> str:

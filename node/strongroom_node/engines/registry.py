@@ -18,11 +18,13 @@ BUILTIN: Final[dict[str, str]] = {
 }
 
 ALIASES: Final[dict[str, tuple[str, dict[str, str]]]] = {
-    "generic": ("kv", {"version": "1"}),
     "kv-v1": ("kv", {"version": "1"}),
     "kv-v2": ("kv", {"version": "2"}),
 }
 """Names that clients mount under, with the type and the options they stand for."""
+
+LEGACY_TYPES: Final[dict[str, str]] = {"generic": "kv"}
+"""Former names of engines. Unlike an alias, such a name stays the type that the mount reports."""
 
 
 def load(name: str) -> EngineType:

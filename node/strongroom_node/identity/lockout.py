@@ -43,6 +43,19 @@ class LockoutRule:
         )
 
 
+def describe_lockout(stored: Mapping[str, Any]) -> dict[str, int | bool]:
+    """Return a mount's own lockout settings as Vault does: numbers, with 0 where the server's value applies."""
+    if not stored:
+        return {}
+    rule = LockoutRule(threshold=0, duration=0, counter_reset=0).changed(stored)
+    return {
+        "user_lockout_threshold": int(_seconds(stored, "lockout_threshold", 0)),
+        "user_lockout_duration": int(rule.duration),
+        "user_lockout_counter_reset_duration": int(rule.counter_reset),
+        "user_lockout_disable": rule.disabled,
+    }
+
+
 @dataclass(frozen=True, slots=True)
 class Failures:
     """Wrong passwords so far, and when the last one was (Unix seconds)."""

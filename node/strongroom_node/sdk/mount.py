@@ -21,6 +21,7 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     allowed_response_headers: tuple[str, ...] = ()
     user_lockout: dict[str, Any] = {}
     force_no_cache: bool = False
+    trim_request_trailing_slashes: bool = False
 
 
 class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -43,6 +44,8 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     plugin_version: str = ""
     tainted: bool = False
     created: float = 0.0
+    legacy_type: str = ""
+    """The former name of `type` that the operator chose, which reads return: Terraform replaces a mount that differs."""
 
     @property
     def storage_prefix(self) -> str:

@@ -7,8 +7,8 @@ from strongroom_node.sdk.fields import Place, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.mounting import ENABLE_FIELDS, TUNE_FIELDS, describe, describe_tune, new_mount
-from strongroom_node.system.mounts import tunable, tune
+from strongroom_node.system.mounting import ENABLE_FIELDS, describe, new_mount, warn_of_ineffective_settings
+from strongroom_node.system.mounts import declare_auth_tune
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -30,11 +30,13 @@ async def read_method(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=describe(mount), flat=True)
 
 
-async def enable(engine: "SystemEngine", request: Request) -> None:
+async def enable(engine: "SystemEngine", request: Request) -> Response | None:
     """Mount an auth method."""
     if request.get("type") == "token":
         raise BadRequest("token credential backend cannot be instantiated")
-    await engine.core.moves.enable(new_mount(engine.parts, request.get("path"), request.fields, is_auth=True))
+    mount = new_mount(engine.parts, request.get("path"), request.fields, is_auth=True)
+    await engine.core.moves.enable(mount)
+    return warn_of_ineffective_settings(engine.parts, mount, request.fields)
 
 
 async def disable(engine: "SystemEngine", request: Request) -> None:
@@ -47,27 +49,9 @@ async def disable(engine: "SystemEngine", request: Request) -> None:
         await engine.core.moves.disable(mount)
 
 
-async def read_tune(engine: "SystemEngine", request: Request) -> Response:
-    """An auth method's effective settings."""
-    mount = tunable(engine.parts, request.get("path") + "/", is_auth=True)
-    return Response(data=describe_tune(engine.parts, mount), flat=True)
-
-
-async def write_tune(engine: "SystemEngine", request: Request) -> None:
-    """Change some of an auth method's settings."""
-    await tune(engine, tunable(engine.parts, request.get("path") + "/", is_auth=True), request.fields)
-
-
 PATHS = (
     Path("auth", read=list_methods, help="List the enabled auth methods."),
-    Path(
-        "auth/{path+}/tune",
-        fields={**TUNE_FIELDS, "path": Text("Path of the mount below auth/.")},
-        read=read_tune,
-        update=write_tune,
-        sudo=True,
-        help="Tune an auth method's mount.",
-    ),
+    declare_auth_tune("auth/{path+}/tune", sudo=True),
     Path(
         "auth/{path+}",
         fields={

@@ -1,18 +1,18 @@
-"""The common part of `sys/mounts` and `sys/auth`: reads, checks and writes mount entries."""
+"""Validate and describe mount entries, for both `sys/mounts` and `sys/auth`."""
 
-from collections.abc import Callable
-from functools import partial
 from typing import Any
 
 import msgspec
 
 from strongroom_node.core.mounts import PROTECTED, Mount, MountConfig, mount_path, new_accessor
 from strongroom_node.core.parts import Parts
-from strongroom_node.engines.registry import ALIASES
+from strongroom_node.engines.registry import ALIASES, LEGACY_TYPES
+from strongroom_node.identity.lockout import describe_lockout
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, Map, StringList, Text, coerce_fields
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, coerce_fields
 from strongroom_node.sdk.mount import RUNNING_VERSION
+from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_uuid
 
 TOKEN_TYPES = ("default-service", "default-batch", "service", "batch")
@@ -25,41 +25,59 @@ _LISTS = (
 )
 
 ENABLE_FIELDS: dict[str, Field] = {
-    "type": Text("Kind of engine, such as kv or userpass."),
+    "type": Text("Type of the engine or auth method, such as kv or userpass."),
     "description": Text("What the mount is for."),
-    "config": Map("Configuration of the mount: leases, visibility, headers."),
+    "config": Map("Settings of the mount, as its tune path takes them."),
     "options": Map("Options of the engine, such as version for kv."),
     "local": Bool("Keep the mount out of replication.", default=False),
     "seal_wrap": Bool("Wrap critical values by the seal as well.", default=False),
     "external_entropy_access": Bool("Take entropy from the seal.", default=False),
-    "plugin_name": Text("Name of the plugin; the old way of saying type."),
+    "plugin_name": Text("Name of the plugin; the older form of type."),
     "plugin_version": Text("Version of the plugin."),
 }
 
 TUNE_FIELDS: dict[str, Field] = {
-    "default_lease_ttl": Text("Default lease duration; `system` for the server's."),
-    "max_lease_ttl": Text("Longest lease duration; `system` for the server's."),
+    "default_lease_ttl": Text("Default lease TTL; `system` for the server's."),
+    "max_lease_ttl": Text("Maximum lease TTL; `system` for the server's."),
     "description": Text("What the mount is for."),
     "audit_non_hmac_request_keys": StringList("Request keys that audit devices show in clear."),
     "audit_non_hmac_response_keys": StringList("Response keys that audit devices show in clear."),
-    "options": Map("Options of the engine."),
-    "listing_visibility": Text("`unauth` shows the mount to those without a token."),
-    "passthrough_request_headers": StringList("Request headers handed to the engine."),
+    "options": Map("Options of the engine. An empty value removes an option."),
+    "listing_visibility": Text("`unauth` lists the mount to clients without a token."),
+    "passthrough_request_headers": StringList("Request headers that the engine receives."),
     "allowed_response_headers": StringList("Response headers that the engine may set."),
-    "token_type": Text("Kind of tokens an auth method gives."),
+    "token_type": Text("Type of the tokens that an auth method issues."),
     "plugin_version": Text("Version of the plugin."),
     "user_lockout_config": Map("When users are locked out after failed logins."),
+    "trim_request_trailing_slashes": Bool("Remove a trailing slash from the path of a POST, PUT or PATCH request."),
+    "allowed_managed_keys": Ignored("Managed keys are not supported; engines store their own keys."),
+    "delegated_auth_accessors": Ignored("No engine delegates logins; clients log in at the auth method."),
+    "identity_token_key": Ignored("Plugin identity tokens are not supported; configure the engine with credentials."),
 }
 
-_CONFIG_FIELDS: dict[str, Field] = {**TUNE_FIELDS, "force_no_cache": Bool("Kept and shown, without effect.")}
-"""What `config` of a new mount may have; it is a map of anything when it comes."""
+_CONFIG_FIELDS: dict[str, Field] = {
+    **TUNE_FIELDS,
+    "force_no_cache": Bool("Stored and returned. Every cache is checked against the store, so it changes nothing."),
+    "plugin_name": ENABLE_FIELDS["plugin_name"],
+}
+"""The keys of `config` in an enable request."""
+
+_LOCKOUT_FIELDS: dict[str, Field] = {
+    "lockout_threshold": Int(),
+    "lockout_duration": Duration(),
+    "lockout_counter_reset_duration": Duration(),
+    "lockout_disable": Bool(),
+}
+_LOCKOUT_ALIASES = {"lockout_counter_reset": "lockout_counter_reset_duration", "disable_lockout": "lockout_disable"}
+"""The names that the server's configuration file uses for the same settings."""
+_COPIED_SETTINGS = ("listing_visibility", "force_no_cache", "trim_request_trailing_slashes")
 
 
 def describe(mount: Mount) -> dict[str, Any]:
-    """A mount as `sys/mounts` shows it."""
-    shown: dict[str, Any] = {
+    """Describe a mount as `sys/mounts` returns it."""
+    entry: dict[str, Any] = {
         "accessor": mount.accessor,
-        "config": describe_config(mount),
+        "config": _describe_config(mount),
         "description": mount.description,
         "external_entropy_access": mount.external_entropy_access,
         "local": mount.local,
@@ -68,66 +86,86 @@ def describe(mount: Mount) -> dict[str, Any]:
         "running_plugin_version": RUNNING_VERSION,
         "running_sha256": "",
         "seal_wrap": mount.seal_wrap,
-        "type": mount.type,
+        "type": mount.legacy_type or mount.type,
         "uuid": mount.uuid,
     }
     if mount.path not in {"sys/", "cubbyhole/", "identity/", "auth/token/"}:
-        shown["deprecation_status"] = "supported"
-    return shown
-
-
-def describe_config(mount: Mount) -> dict[str, Any]:
-    """The `config` map of a mount: only lease durations and force_no_cache are always there."""
-    config = mount.config
-    shown: dict[str, Any] = {
-        "default_lease_ttl": int(config.default_lease_ttl),
-        "force_no_cache": config.force_no_cache,
-        "max_lease_ttl": int(config.max_lease_ttl),
-        **_optional(config),
-    }
-    if mount.is_auth:
-        shown["token_type"] = config.token_type or "default-service"
-    return shown
+        entry["deprecation_status"] = "supported"
+    return entry
 
 
 def describe_tune(parts: Parts, mount: Mount) -> dict[str, Any]:
-    """A mount as its `tune` path shows it: effective lease durations."""
+    """Describe a mount as its `tune` path returns it, with the effective lease TTLs."""
     limits = parts.mounts.limits(mount)
-    shown: dict[str, Any] = {
+    settings = {
+        **_describe_config(mount),
+        **describe_lockout(mount.config.user_lockout),
         "default_lease_ttl": int(limits.default),
         "description": mount.description,
-        "force_no_cache": mount.config.force_no_cache,
         "max_lease_ttl": int(limits.max),
-        **_optional(mount.config),
     }
-    if mount.is_auth:
-        shown["token_type"] = mount.config.token_type or "default-service"
     if mount.options:
-        shown["options"] = mount.options
-    return shown
+        settings["options"] = mount.options
+    return settings
 
 
-def _optional(config: MountConfig) -> dict[str, Any]:
-    shown: dict[str, Any] = {name: list(getattr(config, name)) for name in _LISTS if getattr(config, name)}
-    if config.listing_visibility:
-        shown["listing_visibility"] = config.listing_visibility
+def _describe_config(mount: Mount) -> dict[str, Any]:
+    config = mount.config
+    optional = (*_LISTS, "listing_visibility", "trim_request_trailing_slashes")
+    settings: dict[str, Any] = {
+        "default_lease_ttl": int(config.default_lease_ttl),
+        "force_no_cache": config.force_no_cache,
+        "max_lease_ttl": int(config.max_lease_ttl),
+        **{name: list(value) if name in _LISTS else value for name in optional if (value := getattr(config, name))},
+    }
     if config.user_lockout:
-        shown["user_lockout_config"] = config.user_lockout
-    return shown
+        # Vault returns only the `user_lockout_*` keys. Clients of earlier releases read the keys that they wrote.
+        settings["user_lockout_config"] = {**config.user_lockout, **describe_lockout(config.user_lockout)}
+    if mount.is_auth:
+        settings["token_type"] = config.token_type or "default-service"
+    return settings
 
 
-def tuned(parts: Parts, mount: Mount, given: dict[str, Any]) -> MountConfig:
-    """The mount's configuration with the given tune fields in force. Raises BadRequest."""
-    given = coerce_fields(_CONFIG_FIELDS, given)
-    if given.get("listing_visibility", "") not in VISIBILITIES:
+def tune_mount(parts: Parts, mount: Mount, fields: dict[str, Any]) -> Mount:
+    """Return the entry with the fields of a tune request applied. Raises BadRequest."""
+    changes: dict[str, Any] = {name: fields[name] for name in ("description", "plugin_version") if name in fields}
+    if fields.get("options"):
+        options = {**(mount.options or {}), **_parse_options(fields["options"])}
+        if (mount.options or {}).get("version") == "2" and options["version"] != "2":
+            raise BadRequest("cannot downgrade mount from version 2")
+        changes["options"] = {name: value for name, value in options.items() if value}
+    tuned = msgspec.structs.replace(mount, config=_merge_config(parts, mount, fields), **changes)
+    parts.plugins.check(tuned)
+    return tuned
+
+
+def _merge_config(parts: Parts, mount: Mount, fields: dict[str, Any]) -> MountConfig:
+    """Apply settings to the mount's configuration. Clients send an empty TTL or token type to leave it unchanged."""
+    if fields.get("listing_visibility", "") not in VISIBILITIES:
         raise BadRequest("invalid value for 'listing_visibility'")
-    if "token_type" in given:
-        _check_token_type(mount, given["token_type"])
-    changes = {new: read(given[name]) for name, (new, read) in _READERS.items() if name in given}
+    changes = {name: fields[name] for name in _COPIED_SETTINGS if name in fields}
+    changes |= {name: tuple(fields[name]) for name in _LISTS if name in fields}
+    for kind in ("default", "max"):
+        if ttl := fields.get(f"{kind}_lease_ttl"):
+            changes[f"{kind}_lease_ttl"] = _parse_lease_ttl(kind, ttl)
+    if token_type := fields.get("token_type"):
+        _check_token_type(mount, token_type)
+        changes["token_type"] = token_type
+    if lockout := fields.get("user_lockout_config"):
+        changes["user_lockout"] = _merge_lockout(mount.config.user_lockout, lockout)
     config = msgspec.structs.replace(mount.config, **changes)
     if config.default_lease_ttl > (config.max_lease_ttl or parts.mounts.limits_usual.max):
         raise BadRequest("given default lease TTL greater than given max lease TTL")
     return config
+
+
+def _merge_lockout(stored: dict[str, Any], requested: dict[str, Any]) -> dict[str, Any]:
+    """Validate lockout settings and merge them key by key. Zero and `system` select the server's value."""
+    changes = {_LOCKOUT_ALIASES.get(name, name): value for name, value in requested.items() if value not in (None, "")}
+    parsed = coerce_fields(_LOCKOUT_FIELDS, {name: value for name, value in changes.items() if value != "system"})
+    if parsed.get("lockout_threshold", 0) < 0:
+        raise BadRequest("lockout_threshold cannot be negative")
+    return {**stored, **changes}
 
 
 def _check_token_type(mount: Mount, token_type: str) -> None:
@@ -139,72 +177,80 @@ def _check_token_type(mount: Mount, token_type: str) -> None:
         raise BadRequest("invalid value for 'token_type'")
 
 
-def _lease_ttl(word: str, value: str) -> float:
-    if value in {"system", ""}:
+def _parse_lease_ttl(kind: str, text: str) -> float:
+    if text == "system":
         return 0.0
     try:
-        seconds = parse_duration(value)
+        seconds = parse_duration(text)
     except DurationInvalid as error:
-        raise BadRequest(f"unable to parse {word} TTL of {value[:64]}: {error}") from error
+        raise BadRequest(f"unable to parse {kind} TTL of {text[:64]}: {error}") from error
     if seconds < 0:
-        raise BadRequest(f"given {word} lease TTL is negative")
+        raise BadRequest(f"given {kind} lease TTL is negative")
     return seconds
 
 
-def _as_given(value: Any) -> Any:
-    return value
-
-
-_READERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
-    "default_lease_ttl": ("default_lease_ttl", partial(_lease_ttl, "default")),
-    "max_lease_ttl": ("max_lease_ttl", partial(_lease_ttl, "max")),
-    **{name: (name, tuple) for name in _LISTS},
-    "listing_visibility": ("listing_visibility", _as_given),
-    "token_type": ("token_type", _as_given),
-    "user_lockout_config": ("user_lockout", _as_given),
-    "force_no_cache": ("force_no_cache", _as_given),
-}
-"""Tune field to the entry's field, and how its value is read."""
-
-
-def new_mount(parts: Parts, path: str, given: dict[str, Any], *, is_auth: bool) -> Mount:
-    """A checked entry for a new mount. Raises BadRequest in Vault's order and words."""
-    kind = given.get("type") or ""
+def new_mount(parts: Parts, path: str, fields: dict[str, Any], *, is_auth: bool) -> Mount:
+    """Build the entry for an enable request. Raises BadRequest with Vault's messages, in Vault's order."""
+    config = coerce_fields(_CONFIG_FIELDS, fields.get("config") or {})
+    if is_auth and "token_type" in fields:
+        config["token_type"] = fields["token_type"]
+    kind = fields.get("type") or ""
     if kind == "plugin" or not kind:
-        kind = given.get("plugin_name") or ""
+        kind = fields.get("plugin_name") or config.get("plugin_name") or ""
     if not kind:
         raise BadRequest("backend type must be specified as a string")
-    options = _options(given.get("options"))
+    options = _parse_options(fields.get("options") or {})
     if not is_auth and kind in ALIASES:
         kind, implied = ALIASES[kind]
         options = {**options, **implied}
+    is_legacy = not is_auth and kind in LEGACY_TYPES
+    if is_legacy and options.get("version", "") not in {"", "1"}:
+        raise BadRequest(f'secrets engine "{kind}" does not allow setting a version')
     full = mount_path(path, is_auth=is_auth)
     if not is_auth and (full in PROTECTED or full.startswith(tuple(PROTECTED))):
         raise BadRequest(f'cannot mount "{full}"')
     mount = Mount(
         uuid=random_uuid(),
         path=full,
-        type=kind,
+        type=LEGACY_TYPES[kind] if is_legacy else kind,
+        legacy_type=kind if is_legacy else "",
         accessor=new_accessor(f"auth_{kind}" if is_auth else kind),
         is_auth=is_auth,
-        description=str(given.get("description") or ""),
+        description=fields.get("description") or "",
         options=options,
-        local=bool(given.get("local")),
-        seal_wrap=bool(given.get("seal_wrap")),
-        external_entropy_access=bool(given.get("external_entropy_access")),
-        plugin_version=str(given.get("plugin_version") or ""),
+        local=bool(fields.get("local")),
+        seal_wrap=bool(fields.get("seal_wrap")),
+        external_entropy_access=bool(fields.get("external_entropy_access")),
+        plugin_version=fields.get("plugin_version") or config.get("plugin_version") or "",
         created=parts.now(),
     )
-    config = given.get("config") or {}
-    if is_auth and given.get("token_type") is not None:
-        config = {**config, "token_type": given["token_type"]}
-    mount = msgspec.structs.replace(mount, config=tuned(parts, mount, config))
+    mount = msgspec.structs.replace(mount, config=_merge_config(parts, mount, config))
     parts.mounts.check_free(full)
     parts.plugins.check(mount)
     return mount
 
 
-def _options(given: Any) -> dict[str, str]:
-    if not given:
-        return {}
-    return {str(name): str(value) for name, value in dict(given).items()}
+def _parse_options(options: dict[str, Any]) -> dict[str, str]:
+    return {str(name): str(value) for name, value in options.items()}
+
+
+def warn_of_ineffective_settings(parts: Parts, mount: Mount, fields: dict[str, Any]) -> Response | None:
+    """Warn of the settings of an enable or tune request that this mount ignores.
+
+    The pipeline warns of `Ignored` fields of the request itself, but does not look into its maps.
+    """
+    config = fields.get("config") or {}
+    warnings = [
+        f"{name} has no effect: {field.description}"
+        for name, field in _CONFIG_FIELDS.items()
+        if isinstance(field, Ignored) and field.is_set(config.get(name))
+    ]
+    settings = {**coerce_fields(_CONFIG_FIELDS, config), **fields}
+    if settings.get("plugin_version") and mount.plugin_version != RUNNING_VERSION:
+        warnings.append(f"plugin_version has no effect: Every mount runs the installed version, {RUNNING_VERSION}.")
+    if lockout := settings.get("user_lockout_config"):
+        if parts.plugins.find(mount.type, is_auth=mount.is_auth).alias_of_login is None:
+            warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} lock no user out.")
+        elif lockout.keys() - _LOCKOUT_FIELDS.keys() - _LOCKOUT_ALIASES.keys():
+            warnings.append(f"user_lockout_config has unrecognized keys. It takes: {', '.join(_LOCKOUT_FIELDS)}.")
+    return Response(warnings=warnings) if warnings else None

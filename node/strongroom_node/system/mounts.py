@@ -1,8 +1,7 @@
 """`sys/mounts` and `sys/remount`: secrets engines."""
 
-from typing import TYPE_CHECKING, Any
-
-import msgspec
+from functools import partial
+from typing import TYPE_CHECKING
 
 from strongroom_node.core.mounts import PROTECTED, Mount, mount_path
 from strongroom_node.core.parts import Parts
@@ -17,7 +16,8 @@ from strongroom_node.system.mounting import (
     describe,
     describe_tune,
     new_mount,
-    tuned,
+    tune_mount,
+    warn_of_ineffective_settings,
 )
 from strongroom_storage.crypto.entropy import random_uuid
 
@@ -40,9 +40,11 @@ async def read_mount(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=describe(mount), flat=True)
 
 
-async def enable(engine: "SystemEngine", request: Request) -> None:
+async def enable(engine: "SystemEngine", request: Request) -> Response | None:
     """Mount a secrets engine."""
-    await engine.core.moves.enable(new_mount(engine.parts, request.get("path"), request.fields, is_auth=False))
+    mount = new_mount(engine.parts, request.get("path"), request.fields, is_auth=False)
+    await engine.core.moves.enable(mount)
+    return warn_of_ineffective_settings(engine.parts, mount, request.fields)
 
 
 async def disable(engine: "SystemEngine", request: Request) -> None:
@@ -58,43 +60,38 @@ async def disable(engine: "SystemEngine", request: Request) -> None:
         await engine.core.moves.disable(mount)
 
 
-def tunable(parts: Parts, path: str, *, is_auth: bool) -> Mount:
-    """The mount to be tuned. Raises BadRequest."""
-    mount = parts.mounts.get(f"auth/{path}" if is_auth else path)
+def _find_tunable(parts: Parts, path: str) -> Mount:
+    mount = parts.mounts.get(path)
     if mount is None:
-        where = f"auth/{path}" if is_auth else path
-        raise BadRequest(f'cannot fetch sysview for path "{where}"')
+        raise BadRequest(f'cannot fetch sysview for path "{path}"')
     return mount
 
 
-async def read_tune(engine: "SystemEngine", request: Request) -> Response:
-    """A mount's effective settings."""
-    mount = tunable(engine.parts, request.get("path") + "/", is_auth=False)
+async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response:
+    """Read the effective settings of a mount."""
+    mount = _find_tunable(engine.parts, f"{prefix}{request.get('path')}/")
     return Response(data=describe_tune(engine.parts, mount), flat=True)
 
 
-async def write_tune(engine: "SystemEngine", request: Request) -> None:
-    """Change some of a mount's settings."""
-    mount = tunable(engine.parts, request.get("path") + "/", is_auth=False)
-    await tune(engine, mount, request.fields)
+async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
+    """Change the settings that the request names. Nothing is written if they are unchanged."""
+    mount = _find_tunable(engine.parts, f"{prefix}{request.get('path')}/")
+    tuned = tune_mount(engine.parts, mount, request.fields)
+    if tuned != mount:
+        await engine.core.moves.tune(mount, tuned)
+    return warn_of_ineffective_settings(engine.parts, tuned, request.fields)
 
 
-async def tune(engine: "SystemEngine", mount: Mount, given: dict[str, Any]) -> None:
-    """Write a mount's new settings, unless nothing changes."""
-    changes: dict[str, Any] = {"config": tuned(engine.parts, mount, given)}
-    if given.get("description") is not None:
-        changes["description"] = given["description"]
-    if given.get("plugin_version") is not None:
-        changes["plugin_version"] = given["plugin_version"]
-    if given.get("options"):
-        merged = {**(mount.options or {}), **{str(k): str(v) for k, v in given["options"].items()}}
-        if (mount.options or {}).get("version") == "2" and merged.get("version") != "2":
-            raise BadRequest("cannot downgrade mount from version 2")
-        changes["options"] = merged
-    changed = msgspec.structs.replace(mount, **changes)
-    engine.parts.plugins.check(changed)
-    if changed != mount:
-        await engine.core.moves.tune(mount, changed)
+def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:
+    """Declare a path that tunes auth methods. Vault has two, and only the one below `sys/auth` needs sudo."""
+    return Path(
+        pattern,
+        fields={**TUNE_FIELDS, "path": Text("Path of the mount below auth/.")},
+        read=partial(read_tune, "auth/"),
+        update=partial(write_tune, "auth/"),
+        sudo=sudo,
+        help="Tune an auth method's mount.",
+    )
 
 
 async def remount(engine: "SystemEngine", request: Request) -> Response:
@@ -137,11 +134,12 @@ async def remount_status(engine: "SystemEngine", request: Request) -> Response |
 
 PATHS = (
     Path("mounts", read=list_mounts, help="List the mounted secrets engines."),
+    declare_auth_tune("mounts/auth/{path+}/tune", sudo=False),
     Path(
         "mounts/{path+}/tune",
         fields={**TUNE_FIELDS, "path": Text("Path of the mount.")},
-        read=read_tune,
-        update=write_tune,
+        read=partial(read_tune, ""),
+        update=partial(write_tune, ""),
         help="Tune a secrets engine's mount.",
     ),
     Path(

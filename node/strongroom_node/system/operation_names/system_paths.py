@@ -59,6 +59,7 @@ sys/metrics get=metrics
 sys/mfa/validate post=mfa-validate
 sys/monitor get=monitor
 sys/mounts get=mounts-list-secrets-engines
+sys/mounts/auth/{}/tune get=mounts-auth-read-tuning-information post=mounts-auth-tune-configuration-parameters
 sys/mounts/{} delete=mounts-disable-secrets-engine get=mounts-read-configuration post=mounts-enable-secrets-engine
 sys/mounts/{}/tune get=mounts-read-tuning-information post=mounts-tune-configuration-parameters
 sys/plugins/catalog get=plugins-catalog-list-plugins
