@@ -1,8 +1,6 @@
 """The version this program answers with: Vault's, so that scripts which look for it go on working."""
 
-from typing import Final
-
-VAULT_VERSION: Final = "1.15.2"
+from strongroom_node.version import VAULT_VERSION
 
 
 def version_line() -> str:

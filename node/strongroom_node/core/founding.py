@@ -5,10 +5,11 @@ import msgspec
 from strongroom_node.core.mounts import Mount, MountTable, default_mounts, new_accessor
 from strongroom_node.core.settings import Settings
 from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.version import VAULT_VERSION
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 
-PRODUCT_VERSION = "1.15.2+strongroom.0.1.0"
-"""Semantic version for machines; clients that parse it see Vault 1.15.2."""
+PRODUCT_VERSION = f"{VAULT_VERSION}+strongroom.0.1.0"
+"""The version in API responses. The Terraform provider assumes Enterprise if the text after `+` contains `ent`."""
 
 
 async def found(mounts: MountTable, settings: Settings, cluster_name: str, now: float) -> bool:

@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 RUNNING_VERSION: Final = "v1.15.2+builtin.vault"
-"""The version that all mounts report: the release of Vault whose behaviour they match."""
+"""The plugin version of all mounts. Operators may pin it as `plugin_version`, so it does not follow the server's."""
 
 
 class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -45,7 +45,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tainted: bool = False
     created: float = 0.0
     legacy_type: str = ""
-    """The former name of `type` that the operator chose, which reads return: Terraform replaces a mount that differs."""
+    """The former name of `type`, if the operator chose it. Reads return it, or Terraform would replace the mount."""
 
     @property
     def storage_prefix(self) -> str:

@@ -102,7 +102,7 @@ def test_unknown_commands(strongroom) -> None:
 def test_version(strongroom, word: str) -> None:
     outcome = strongroom(word)
     assert outcome.code == 0
-    assert outcome.out.startswith("Vault v1.15.2 (strongroom ")
+    assert outcome.out.startswith("Vault v1.21.0 (strongroom ")
     assert outcome.out.count("\n") == 1
 
 

@@ -1,0 +1,11 @@
+"""The reported version decides which fields clients send."""
+
+from strongroom_node.cli.version import version_line
+from strongroom_node.core.founding import PRODUCT_VERSION
+
+
+def test_the_server_and_the_cli_report_vault_1_21_community():
+    version, _, build = PRODUCT_VERSION.partition("+")
+    assert version == "1.21.0"
+    assert "ent" not in build
+    assert version_line().startswith(f"Vault v{version} ")
