@@ -18,6 +18,7 @@ from strongroom_node.sdk.errors import (
     NotFound,
     PermissionDenied,
     PolicyDenied,
+    RequestTooLarge,
     Sealed,
     UnsupportedOperation,
     UnsupportedPath,
@@ -304,6 +305,8 @@ async def _read_body(request: Request) -> None:
     """Decode the body. It may be large only if the path demands a token and the caller has shown a valid one."""
     unread, declaration = request.unread, request.declaration
     if unread is not None:
+        if declaration is not None and 0 < declaration.body_bytes_max < len(request.body):
+            raise RequestTooLarge(f"the request body exceeds this path's limit of {declaration.body_bytes_max} bytes")
         is_known = request.auth is not None and not (declaration is not None and declaration.unauthenticated)
         types = _NO_TYPES if declaration is None else declaration.bodies
         is_raw = bool(types) and unread.is_one_of(types, is_known=is_known)

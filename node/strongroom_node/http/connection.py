@@ -64,7 +64,7 @@ class Connection(asyncio.Protocol):
         self._listener = listener
         self.state = states.HEAD
         self._messages = Messages()
-        self._held = 0  # bytes of an unfinished body that the listener has allowed
+        self._held = 0  # bytes of a body that count against the listener's budget
         self._upload: Incoming | None = None
         self._task: asyncio.Task[None] | None = None  # makes the answer; it outlives the client
         self._turn: asyncio.Handle | None = None  # goes on when other connections have had their turn
@@ -102,7 +102,8 @@ class Connection(asyncio.Protocol):
         """Forget the connection, once the request under way has ended: its client cannot take that back."""
         self.state = states.LOST[self.state]
         self._messages.clear()
-        self._held = self._listener.hold(self._held, 0)
+        if self._task is None:
+            self._release_body()
         if self._upload is not None:
             self._upload.fail(WireError(400, "the connection ended before the request did"))
         if self.stalled is not None:
@@ -241,15 +242,15 @@ class Connection(asyncio.Protocol):
 
     def _respond(self, head: Head) -> None:
         listener, body = self._listener, self._messages.body
+        self._messages.body = b""  # an idle connection must not retain its last body
         self.deadline = 0.0
         self.has_spoken = True
-        if self._held:
-            self._held = listener.hold(self._held, 0)
         if body is None:
             pace = Pace(listener.loop.time(), listener.settings.timeouts.body)
             self._upload = Incoming(head, pace, self._invite, self._pace)
         answer = listener.responder.begin(head, body or b"", self, self._upload)
         if isinstance(answer, Answer):
+            self._release_body()
             self._send(head, answer)
             return
         self._task = listener.loop.create_task(self._answer(head, answer))
@@ -263,6 +264,8 @@ class Connection(asyncio.Protocol):
 
     async def _answer(self, head: Head, work: Coroutine[Any, Any, Answer]) -> None:
         answer = await work
+        if self._held:
+            self._release_body()
         pieces = answer.pieces
         if pieces is None:
             self._send(head, answer)
@@ -301,6 +304,8 @@ class Connection(asyncio.Protocol):
 
     def _answered(self, task: asyncio.Task[None]) -> None:
         self._task = None
+        if self._held:
+            self._release_body()
         if task.cancelled():
             self._send(None, of_errors(503, (TIMED_OUT,)) if task.cancelling() else of_errors(500, (INTERNAL_ERROR,)))
         elif (error := task.exception()) is not None:
@@ -312,6 +317,10 @@ class Connection(asyncio.Protocol):
             self.state = states.TASK_ENDED[self.state]
             if self.has_ended or self._is_paused or self._messages.waiting:
                 self._advance()
+
+    def _release_body(self) -> None:
+        """Return the body's bytes to the listener's budget, which they count against until the request is handled."""
+        self._held = self._listener.hold(self._held, 0)
 
     def flush(self) -> None:
         """Write the answer that waits for those of other connections."""
@@ -330,7 +339,7 @@ class Connection(asyncio.Protocol):
         """Answer what cannot be read as a message."""
         head, listener = self._messages.head, self._listener
         self._messages.clear()
-        self._held = listener.hold(self._held, 0)
+        self._release_body()
         if not self.transport.is_closing():
             answer = of_errors(error.status, error.messages, headers_of(error))
             is_head = head is not None and head.method == "HEAD"

@@ -24,7 +24,7 @@ from strongroom_node.http.sockets import BACKLOG, UnixSocket, bind_tcp, share
 from strongroom_node.http.tls import load_certificates, make_context
 
 BODIES_BYTES_MAX: Final = 256 << 20
-"""Memory for all unfinished bodies together, or for the largest one allowed. Their clients are still unknown."""
+"""Memory for all bodies that are arriving or being handled, or for the largest one allowed."""
 
 _SMALL_BODY_BYTES: Final = 64 << 10
 """Smaller bodies are taken even when that memory is used up."""

@@ -74,6 +74,8 @@ class Path:
     `bodies` are media types whose bodies the handler reads itself, from `request.body`; all others have fields. With
     `verbatim` the rest of the path may have empty segments, as base64 in a URL does. No policy could hold for all its
     spellings, so such a path is one without a token, and one `{name+}` ends it.
+
+    `body_bytes_max` rejects a larger body before it is decoded; 0 leaves the limit to the listener.
     """
 
     pattern: str
@@ -102,6 +104,7 @@ class Path:
     again: Handler | None = None
     help: str = ""
     description: str = ""
+    body_bytes_max: int = 0
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The functions for the operations that there are."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

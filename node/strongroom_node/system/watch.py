@@ -1,21 +1,31 @@
 """`sys/watch`: an answer when something that the caller may read has changed."""
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
 from strongroom_node.core.parts import Parts
+from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyUnread
 from strongroom_node.sdk.cidr import address_in
 from strongroom_node.sdk.envelope import envelope
-from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Duration, Map, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream
-from strongroom_node.watch.question import POLICIES_CHANGED, Answer, Known, answer_of, nothing, read_paths
+from strongroom_node.watch.question import (
+    PATH_LENGTH_MAX,
+    PATHS_MAX,
+    POLICIES_CHANGED,
+    Answer,
+    Known,
+    answer_of,
+    nothing,
+    read_paths,
+)
 from strongroom_node.watch.waiting import Waiting
 
 if TYPE_CHECKING:
@@ -24,12 +34,25 @@ if TYPE_CHECKING:
 WAIT_SECONDS_MAX: Final = 600.0
 """Longer, and a token that has ended keeps its place for long."""
 
+BODY_BYTES_MAX: Final = 2 * PATHS_MAX * PATH_LENGTH_MAX
+"""The longest paths, with room for their indexes and for escapes."""
+
 _DENIED: Final = "permission denied"
 _UNKNOWN: Final = "cannot be watched"
 
 
+class _Caller(NamedTuple):
+    """All that a waiting watch retains of its request, besides the paths."""
+
+    token: str
+    address: str
+
+    def __repr__(self) -> str:
+        return f"<Caller {self.address}>"
+
+
 async def watch(engine: "SystemEngine", request: Request) -> Response:
-    """The answer as a stream, which waits. A token with limited uses is refused, as each read would cost one."""
+    """Return a stream that waits for a change. Reject a token with limited uses, as each read would cost one."""
     if request.auth is None:
         raise PermissionDenied
     if request.auth.num_uses:
@@ -40,19 +63,24 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     if not 0 <= seconds <= WAIT_SECONDS_MAX:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")
     known, watchers = read_paths(request.get("paths") or {}), engine.core.parts.watchers
-    await engine.parts.rights.read(request.auth, request.identity_policies)  # nobody reads long ones while they wait
-    look = partial(_look, engine.parts, request, known)
-    return Response(stream=Stream(Waiting(watchers, request.token, seconds, look, partial(_encode, request.id)), JSON))
+    # Long policies are compiled here, so that polling never has to.
+    acl = await engine.parts.rights.read(request.auth, request.identity_policies)
+    if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
+        request.is_allowed = False
+        raise PolicyDenied
+    look = partial(_look, engine.parts, _Caller(request.token, request.remote_address), known)
+    waiting = Waiting(watchers, request.token, seconds, look, partial(_encode, request.id), size=sum(map(len, known)))
+    return Response(stream=Stream(waiting, JSON))
 
 
 def _encode(request_id: str, answer: Answer) -> bytes:
     return msgspec.json.encode(envelope(request_id, Response(data=answer)))
 
 
-def _look(parts: Parts, request: Request, known: Known) -> Answer | None:
+def _look(parts: Parts, caller: _Caller, known: Known) -> Answer | None:
     """The answer as things stand: with the rights that the token has now, whatever it had before."""
-    entry = parts.tokens.lookup(request.token)
-    is_known = entry is not None and (not entry.bound_cidrs or address_in(request.remote_address, entry.bound_cidrs))
+    entry = parts.tokens.lookup(caller.token)
+    is_known = entry is not None and (not entry.bound_cidrs or address_in(caller.address, entry.bound_cidrs))
     if entry is None or not is_known or (entry.entity_id and not parts.identity.is_active(entry.entity_id)):
         return answer_of(known, dict.fromkeys(known, _DENIED))
     policies = parts.identity.policies_for(entry.entity_id) if entry.entity_id else ()
@@ -90,6 +118,7 @@ PATHS = (
         },
         update=watch,
         any_token=True,
+        body_bytes_max=BODY_BYTES_MAX,
         where=Where.ANY,
         answer={
             "changed": Map("Indexes of the paths where it is another one than was given; 0 for what does not exist."),
@@ -98,6 +127,6 @@ PATHS = (
         },
         help="Wait until something has changed.",
         description="Answers hold no values. Policies are asked for `read` on each path, at the beginning and again "
-        "for the answer.",
+        "for the answer. A `deny` on this path forbids watching.",
     ),
 )

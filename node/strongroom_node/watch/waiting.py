@@ -16,6 +16,9 @@ QUESTIONS_MAX: Final = 4096
 
 QUESTIONS_OF_TOKEN_MAX: Final = 16
 
+PATH_CHARACTERS_MAX: Final = 64 << 20
+"""Total length of the paths that are watched at one node: 64 characters each if every watch has the most paths."""
+
 BLANK_SECONDS: Final = 15.0
 """Between two white spaces, which JSON allows before a value. Load balancers hang up after some 30 silent seconds."""
 
@@ -39,9 +42,11 @@ class Waiting:
         seconds: float,
         look: Callable[[], Answer | None],
         encode: Callable[[Answer], bytes],
+        *,
+        size: int = 0,
     ) -> None:
-        """Nothing is held before the first piece is asked for."""
-        self.token, self.look = token, look
+        """Reserve nothing before the first chunk is requested. `size` is the total length of the watched paths."""
+        self.token, self.look, self.size = token, look, size
         self.answer: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
         self.task: asyncio.Task[Any] | None = None
         """The one that answers, while it has a place."""
@@ -79,6 +84,7 @@ class Watchers:
         """Nobody may wait yet."""
         self._waiting: dict[asyncio.Task[Any], Waiting] = {}
         self._of_token: Counter[str] = Counter()
+        self._size = 0
         self._written = asyncio.Event()
         self._standing: Callable[[], Standing] | None = None
         """None while nobody may wait."""
@@ -95,12 +101,15 @@ class Watchers:
             raise TooManyRequests(f"{QUESTIONS_MAX} questions wait at this node already; read the paths instead")
         if self._of_token[one.token] >= QUESTIONS_OF_TOKEN_MAX:
             raise TooManyRequests(f"{QUESTIONS_OF_TOKEN_MAX} questions of this token wait already; ask for more paths")
+        if self._size + one.size > PATH_CHARACTERS_MAX:
+            raise TooManyRequests("the paths watched at this node have reached their size limit; poll them instead")
         one.task = asyncio.current_task()
         if one.task is None:
             raise Unavailable("only a task can wait")
         one.standing = self._standing()
         self._waiting[one.task] = one
         self._of_token[one.token] += 1
+        self._size += one.size
 
     def forget(self, task: asyncio.Task[Any]) -> None:
         """Free the place of a task whose client has gone, if it has one."""
@@ -108,6 +117,7 @@ class Watchers:
         if one is None:
             return
         one.settle(nothing())
+        self._size -= one.size
         self._of_token[one.token] -= 1
         if not self._of_token[one.token]:
             del self._of_token[one.token]

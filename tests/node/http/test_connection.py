@@ -447,3 +447,23 @@ async def test_what_a_lost_connection_held_is_free_again():
         client.writer.close()
         await node.until(lambda: not node.listener.connections)
         assert node.listener.body_bytes == 0
+
+
+async def test_a_body_counts_against_the_budget_until_its_request_is_handled_and_is_then_released():
+    is_handling, may_finish = asyncio.Event(), asyncio.Event()
+
+    async def wait(_request):
+        is_handling.set()
+        await may_finish.wait()
+
+    async with edge(FakeCore(wait)) as node:
+        client = await node.connect()
+        client.send(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 100002\r\n\r\n{" + b" " * 100_000)
+        await node.until(lambda: node.listener.body_bytes == 100_001)
+        client.send(b"}")
+        await is_handling.wait()
+        assert node.listener.body_bytes == 100_001
+        may_finish.set()
+        assert (await client.reply()).status == 204
+        assert node.listener.body_bytes == 0
+        assert (await node.connection())._messages.body == b""

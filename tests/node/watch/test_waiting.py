@@ -1,12 +1,17 @@
 """`sys/watch` in a whole core: who waits is answered by what others do."""
 
 import asyncio
+import weakref
 
 import msgspec
 import pytest
 from support.node import running_node
 
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, TooManyRequests
+from strongroom_node.http.unread import leave
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestTooLarge, TooManyRequests
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.system.watch import BODY_BYTES_MAX
+from strongroom_node.watch import waiting
 from strongroom_node.watch.question import Standing
 from strongroom_node.watch.waiting import QUESTIONS_OF_TOKEN_MAX, Waiting, Watchers
 
@@ -159,3 +164,44 @@ async def test_who_comes_after_a_change_of_standing_is_not_sent_away_for_it():
     watchers.notice(2)
     assert "others" in (await after.answer)["ended"]
     running.cancel()
+
+
+@pytest.mark.parametrize("rule", ["sys/watch", "sys/*"])
+async def test_a_deny_forbids_watching(node, rule):
+    await node.policy("no-watch", f'path "{rule}" {{ capabilities = ["deny"] }}')
+    assert (await answer(node, await node.token("reader"), secret__data__app=None))["changed"]
+    with pytest.raises(PermissionDenied):
+        await answer(node, await node.token("reader", "no-watch"), secret__data__app=None)
+
+
+async def test_a_waiting_watch_does_not_retain_its_request(node):
+    class Padding(list):
+        pass
+
+    padding = Padding()
+    reference = weakref.ref(padding)
+    response = await node.ask("update", "sys/watch", paths={"secret/data/none": 0}, padding=padding)
+    del padding
+    assert reference() is None
+    response.stream.pieces.close()
+
+
+async def test_a_large_body_and_a_long_path_are_rejected(node):
+    body = msgspec.json.encode({"paths": {"secret/data/app": 0}, "padding": "a" * BODY_BYTES_MAX})
+    request = Request(Operation.UPDATE, "sys/watch", token="root", body=body, unread=leave(body))
+    with pytest.raises(RequestTooLarge, match=f"limit of {BODY_BYTES_MAX} bytes"):
+        await node.core.traffic.handle(request)
+    with pytest.raises(BadRequest, match="limit of 1024 characters"):
+        await answer(node, **{"a" * 1025: 0})
+
+
+async def test_the_paths_of_all_watches_have_one_budget(node, monkeypatch):
+    monkeypatch.setattr(waiting, "PATH_CHARACTERS_MAX", len("secret/data/none"))
+    task = await begun(node, secret__data__none=0)
+    with pytest.raises(TooManyRequests, match="size limit"):
+        await answer(node, secret__data__more=0)
+    await node.ask("update", "secret/data/none", data={"a": "1"})
+    await task
+    task = await begun(node, secret__data__more=0)
+    await node.ask("update", "secret/data/more", data={"a": "1"})
+    assert (await task)["changed"]
