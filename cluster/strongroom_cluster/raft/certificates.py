@@ -5,7 +5,6 @@ never written to a disk by this module. ECDSA on P-256, as TLS 1.3 wants it ever
 """
 
 import datetime as dt
-import os
 import ssl
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -20,6 +19,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_storage.crypto.secret import SecretBytes
+from strongroom_storage.memory_file import expose_as_file
 
 AUTHORITY_DAYS: Final = 3650
 NODE_DAYS: Final = 30
@@ -134,17 +134,12 @@ def make_context(credentials: Credentials, *, is_server: bool, protocols: Sequen
 
 
 def load_chain(context: ssl.SSLContext, certificate: bytes, key: SecretBytes) -> None:
-    """Show a certificate whose key exists in memory and nowhere else; the library reads files only. PEM.
+    """Load a PEM certificate and its key without writing the key to a disk.
 
-    Raises OSError for what is no certificate with its key.
+    Raises OSError if they are not a certificate with its key.
     """
-    file = os.memfd_create("strongroom", os.MFD_CLOEXEC)
-    try:
-        os.write(file, certificate + b"\n" + key.reveal())
-        context.load_cert_chain(f"/proc/self/fd/{file}")
-    finally:
-        os.ftruncate(file, 0)
-        os.close(file)
+    with expose_as_file(certificate + b"\n" + key.reveal()) as path:
+        context.load_cert_chain(path)
 
 
 def peer_of(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]:

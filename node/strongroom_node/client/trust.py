@@ -70,6 +70,8 @@ def _load_own(context: ssl.SSLContext, cert: str, key: str) -> None:
         content = _read(path)
         if marked := marked_encoding(content):
             raise _refused(f"{path} begins with the byte-order mark of {marked}: save it as UTF-8 without one")
+        if b"\r" in content and b"\n" not in content and not content.startswith(_SEQUENCE):
+            raise _refused(f"the lines of {path} end in CR alone: convert them to LF")
         if (fault := fault_in(content, path, wanted)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
             raise _refused(fault)
     try:

@@ -8,8 +8,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from strongroom_cluster.ports import read_port
-from strongroom_cluster.raft.certificates import load_chain
-from strongroom_node.sdk.certificates import trust
+from strongroom_node.sdk.certificates import load_certificate, trust
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.secret import SecretBytes
 
@@ -56,7 +55,7 @@ class JoinTarget:
             else:
                 context.load_default_certs()
             if self.client_certificate:
-                load_chain(context, self.client_certificate.encode(), self.client_key)
+                load_certificate(context, self.client_certificate, self.client_key.reveal().decode())
         except (OSError, ValueError) as error:  # ssl.SSLError is an OSError; the text names no secret
             raise BadRequest(f"the certificates for joining cannot be used: {error}") from error
         return context

@@ -9,6 +9,7 @@ from cryptography import x509
 from strongroom_node.config.cipher_suites import OF_TLS_13, OFFERED
 from strongroom_node.http.client_certificates import ask_any
 from strongroom_node.http.settings import TLSSettings
+from strongroom_node.sdk.certificates import load_certificate_files, trust_file
 from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_of
 
 _VERSIONS: Final = {
@@ -78,7 +79,7 @@ def _choose_ciphers(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
 def _ask_clients(context: ssl.SSLContext, settings: TLSSettings) -> None:
     if settings.client_ca is not None:
         try:
-            context.load_verify_locations(cafile=settings.client_ca)
+            trust_file(context, settings.client_ca)
         except (OSError, ssl.SSLError) as error:
             fault = fault_of(settings.client_ca, CERTIFICATE)
             raise TLSInvalid(fault or f"{settings.client_ca}: {_plain(error)}") from error
@@ -114,17 +115,12 @@ def _life_of(certificate: Path) -> tuple[float, float] | None:
 def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
     certificate, key = settings.certificate, settings.key
     try:
-        context.load_cert_chain(certificate, key, password=_no_password)
+        load_certificate_files(context, certificate, key)
     except (OSError, ssl.SSLError, ValueError) as error:
         fault = fault_of(certificate, CERTIFICATE) or fault_of(key, KEY)
         if not fault and getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
             fault = f"{key}: this key does not belong to the certificate {certificate}"
         raise TLSInvalid(fault or f"{certificate}, {key}: {_plain(error)}") from error
-
-
-def _no_password() -> str:
-    """Asked for an encrypted key's password: refuse instead of prompting on the terminal."""
-    raise ValueError("the key is encrypted; a server cannot ask for its password")
 
 
 def _plain(error: Exception) -> str:

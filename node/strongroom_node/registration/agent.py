@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.sdk import web
+from strongroom_node.sdk.certificates import load_certificate_files
 
 ANSWER_SECONDS_MAX: Final = 5.0
 
@@ -67,7 +68,7 @@ def _tls(settings: Mapping[str, Any]) -> ssl.SSLContext:
     try:
         context = web.trusting(Path(authority).read_text(encoding="ascii", errors="ignore") if authority else "")
         if certificate:
-            context.load_cert_chain(certificate, settings.get("tls_key_file") or None)
+            load_certificate_files(context, certificate, settings.get("tls_key_file") or certificate)
     except OSError as error:
         raise ValueError(f"{error.filename or certificate}: {error.strerror}") from error
     if settings.get("tls_skip_verify"):

@@ -1,8 +1,10 @@
 """Certificates and keys as every part of a node reads and writes them."""
 
-import os
 import re
 import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Final, NamedTuple
 
 import pybase64
@@ -12,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_public_key
 
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
+from strongroom_storage.memory_file import expose_as_file
 
 UNREADABLE: Final = (
     ValueError,
@@ -25,6 +28,7 @@ UNREADABLE: Final = (
 """The exceptions of the library for invalid or unknown keys and certificates; half of them are no ValueError."""
 
 _BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----\s([^-]*)-----END \1-----")
+_LONE_CR: Final = re.compile(rb"\r(?![\r\n])")
 
 
 class Block(NamedTuple):
@@ -97,19 +101,50 @@ def der_of(certificate: x509.Certificate | x509.CertificateSigningRequest) -> by
 def trust(context: ssl.SSLContext, authorities: str) -> None:
     """Trust the certificates of a PEM text, whose comments may have any characters. Raises ValueError."""
     try:
-        context.load_verify_locations(cadata=authorities.encode("ascii", "replace").decode())
+        context.load_verify_locations(cadata=_normalize_lines(authorities.encode("ascii", "replace")).decode())
     except (ssl.SSLError, ValueError):
         raise ValueError("not a certificate in PEM") from None
 
 
 def load_certificate(context: ssl.SSLContext, certificate: str, key: str) -> None:
-    """Show a certificate whose key stands in memory and on no disk, as `ssl` reads files only. Raises ValueError."""
-    file = os.memfd_create("strongroom", os.MFD_CLOEXEC)
+    """Load a PEM certificate and its key without writing the key to a disk. Raises ValueError."""
     try:
-        os.write(file, f"{certificate}\n{key}\n".encode())
-        context.load_cert_chain(f"/proc/self/fd/{file}", password=lambda: "")
+        with expose_as_file(_normalize_lines(f"{certificate}\n{key}\n".encode())) as path:
+            context.load_cert_chain(path, password=lambda: "")
     except (OSError, ValueError):
         raise ValueError("no certificate with its key") from None
-    finally:
-        os.ftruncate(file, 0)
-        os.close(file)
+
+
+def trust_file(context: ssl.SSLContext, file: str | Path) -> None:
+    """Trust the certificates of a PEM file with any line endings. Raises OSError."""
+    with _open_pem(file) as path:
+        context.load_verify_locations(cafile=path)
+
+
+def load_certificate_files(context: ssl.SSLContext, certificate: str | Path, key: str | Path) -> None:
+    """Load a certificate and its key from PEM files with any line endings.
+
+    Raises OSError, or ValueError for an encrypted key: OpenSSL would otherwise prompt on the server's terminal.
+    """
+    with _open_pem(certificate) as certificate_path, _open_pem(key) as key_path:
+        context.load_cert_chain(certificate_path, key_path, password=_refuse_password)
+
+
+@contextmanager
+def _open_pem(file: str | Path) -> Iterator[str | Path]:
+    """Yield a path that OpenSSL can parse: the file itself, or an in-memory copy if its lines end in CR alone."""
+    content = Path(file).read_bytes() if Path(file).is_file() else b""  # a pipe can be read only once
+    normalized = _normalize_lines(content)
+    if normalized == content:
+        yield file
+    else:
+        with expose_as_file(normalized) as path:
+            yield path
+
+
+def _normalize_lines(content: bytes) -> bytes:
+    return _LONE_CR.sub(b"\n", content)
+
+
+def _refuse_password() -> str:
+    raise ValueError("the key is encrypted; a server cannot ask for its password")

@@ -6,7 +6,7 @@ from typing import Final
 
 CERTIFICATE: Final = "CERTIFICATE"
 KEY: Final = "PRIVATE KEY"
-_LABEL: Final = re.compile(rb"^(?:\xef\xbb\xbf)?-----BEGIN ([A-Z0-9 ]+)-----", re.MULTILINE)
+_LABEL: Final = re.compile(rb"(?:^|\r)(?:\xef\xbb\xbf)?-----BEGIN ([A-Z0-9 ]+)-----", re.MULTILINE)
 _NAMES: Final = {CERTIFICATE: "certificate", KEY: "private key"}
 _BYTES_MAX: Final = 1 << 20
 

@@ -6,6 +6,7 @@ from typing import Final, Self
 
 from strongroom_node.quotas.bucket import TABLE_BYTES, Buckets
 from strongroom_storage.crypto.entropy import random_bytes
+from strongroom_storage.memory_file import create_memory_file
 
 _STANDING_AT: Final = 0
 _KEY: Final = slice(64, 96)
@@ -24,7 +25,7 @@ class Board:
     @classmethod
     def make(cls) -> Self:
         """A new one, which is gone when no process has it any more."""
-        descriptor = os.memfd_create("strongroom")
+        descriptor = create_memory_file()
         os.truncate(descriptor, _TABLE.stop)
         made = cls(descriptor)
         made.standing = -1

@@ -64,11 +64,12 @@ class Snapshot:
 
 def copy_range(source: int, target: int, at: int, count: int) -> int:
     """Copy bytes at the same offset of two files, in the kernel where it can; how many, 0 at the end."""
-    try:
-        return os.copy_file_range(source, target, count, at, at)
-    except OSError as error:
-        if error.errno not in _NOT_OFFERED:
-            raise
+    if hasattr(os, "copy_file_range"):  # Python builds that target an old glibc, such as conda-forge's, lack it
+        try:
+            return os.copy_file_range(source, target, count, at, at)
+        except OSError as error:
+            if error.errno not in _NOT_OFFERED:
+                raise
     return os.pwrite(target, os.pread(source, count, at), at)
 
 

@@ -96,3 +96,10 @@ def test_which_of_two_files_is_wrong(tmp_path: Path, own: tuple[str, str, str]) 
         with pytest.raises(SettingsInvalid) as refused:
             tls_context(Settings(client_cert=files[0], client_key=files[1]))
         assert str(refused.value) == f"Error loading TLS files: {reason}"
+
+
+def test_a_client_key_with_cr_line_endings_is_named(tmp_path: Path) -> None:
+    file = tmp_path / "client.pem"
+    file.write_bytes(trustme.CA().issue_cert("client").private_key_and_cert_chain_pem.bytes().replace(b"\n", b"\r"))
+    with pytest.raises(SettingsInvalid, match="end in CR alone"):
+        tls_context(Settings(client_cert=str(file), client_key=str(file)))

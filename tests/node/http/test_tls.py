@@ -149,3 +149,16 @@ def test_a_foreign_context_is_refused(tmp_path):
     """It would go on showing what it has, and nobody would notice."""
     with pytest.raises(TypeError):
         load_certificates(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), settings(tmp_path))
+
+
+@pytest.mark.parametrize("line_end", [b"\r", b"\r\n"])
+async def test_pem_files_may_have_any_line_endings(tmp_path, authority, line_end):
+    write(authority.issue_cert("localhost"), tmp_path)
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    for file in tmp_path.iterdir():
+        file.write_bytes((b"comment\n" + file.read_bytes()).replace(b"\n", line_end))
+    tls = settings(tmp_path, client_ca=tmp_path / "ca.pem", requires_client_certificate=True)
+    assert make_context(tls).life is not None
+    async with edge(tls=tls) as node:
+        _, is_served = await answers(node, authority, certificate=authority.issue_cert("client"))
+    assert is_served

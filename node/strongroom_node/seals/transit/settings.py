@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote, urlsplit
 
+from strongroom_node.sdk.certificates import load_certificate_files, trust_file
 from strongroom_node.seals.stanza import Stanza
 
 _TLS_FILES: Final = ("tls_ca_cert", "tls_client_cert", "tls_client_key")
@@ -79,11 +80,13 @@ def _tls(stanza: Stanza) -> ssl.SSLContext:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         elif ca_file:
-            context.load_verify_locations(cafile=ca_file)
+            trust_file(context, ca_file)
         else:
             context.load_default_certs()
         if certificate:
-            context.load_cert_chain(certificate, key)
+            load_certificate_files(context, certificate, key)
     except OSError as error:  # ssl.SSLError is one too
         raise stanza.invalid(f"cannot read a TLS file: {error.strerror or 'not PEM'}") from None
+    except ValueError as error:
+        raise stanza.invalid(f"tls_client_key: {error}") from None
     return context

@@ -80,3 +80,18 @@ def test_tls_files_are_read_at_once(tmp_path):
         read(tls_client_cert=str(certificate), tls_client_key=str(key))
     unchecked = read(tls_skip_verify="1", tls_ca_cert="/not/read")
     assert unchecked.tls.verify_mode is ssl.CERT_NONE
+
+
+def test_tls_files_may_have_cr_line_endings(tmp_path):
+    ca = trustme.CA()
+    client = ca.issue_cert("client")
+    files = {
+        "tls_ca_cert": ca.cert_pem,
+        "tls_client_cert": client.cert_chain_pems[0],
+        "tls_client_key": client.private_key_pem,
+    }
+    for name, blob in files.items():
+        (tmp_path / name).write_bytes(blob.bytes().replace(b"\n", b"\r"))
+    stanza = {"address": "https://127.0.0.1:1", "token": "t", "key_name": "k", "mount_path": "transit"}
+    settings = read_settings(Stanza("transit", stanza | {name: str(tmp_path / name) for name in files}))
+    assert len(settings.tls.get_ca_certs()) == 1
