@@ -53,7 +53,7 @@ class ClusterListener:
 
     def start(self) -> None:
         """Bind and accept. Raises OSError if the address is taken."""
-        self._socket = _listening(self._host, self.port)
+        self._socket = bind_cluster_port(self._host, self.port)
         self.port = self._socket.getsockname()[1]
         self._listen()
 
@@ -179,8 +179,8 @@ class _Newcomer(asyncio.Protocol):
             self._link.connection_lost(exc)
 
 
-def _listening(host: str, port: int) -> socket.socket:
-    """A listening socket. Raises OSError."""
+def bind_cluster_port(host: str, port: int) -> socket.socket:
+    """Return a non-blocking listening socket. Raises OSError."""
     family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
     listening = socket.socket(family, kind, protocol)
     try:

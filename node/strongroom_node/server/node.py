@@ -40,6 +40,7 @@ from strongroom_node.server.plan import (
     read_plan,
     storage_folder,
 )
+from strongroom_node.server.preflight import check_cluster_prerequisites
 from strongroom_node.server.seals import make_seals
 from strongroom_node.storages.registry import Surroundings, find_storage
 from strongroom_node.telemetry.audit import watch_audit
@@ -136,7 +137,7 @@ class Node:
         """Serve, and open what the seal can open. A development server's unseal key, else an empty text.
 
         A seal that is away holds up nothing: the node answers that it is sealed, and why.
-        Raises StorageError, TLSInvalid or OSError; `stop` is then still to be called.
+        Raises StorageError, ConfigInvalid, TLSInvalid or OSError; `stop` is then still to be called.
         """
         self._runtime.start()
         self._lock_memory()
@@ -156,6 +157,8 @@ class Node:
             listener = Listener(CoreResponder(self.core, self._settings(config)))
             await listener.start(None if self.workers is None else partial(self.workers.deal, number))
             self.listeners.append(listener)
+        if self.core.cluster.peers is not None and self.core.keeper.is_sealed:
+            check_cluster_prerequisites(self.config)
         log_unusable_certificates(self.listeners, self.core.now())
         if self.workers is not None:
             self.workers.may_begin.set()

@@ -13,6 +13,7 @@ from strongroom_node.server import hardening
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.membership import require_own_data
 from strongroom_node.server.plan import storage_folder
+from strongroom_storage.memory_file import check_memory_files
 
 FILES_MIN: Final = 4096
 """Each client takes one; a thousand of them, and what a node needs itself, some times over."""
@@ -30,6 +31,11 @@ _MOUNTS: Final = Path("/proc/self/mountinfo")
 
 def look_at_limits(config: ServerConfig) -> Iterator[Finding]:
     """What the kernel gives to this process, as it would to a server started in the same way."""
+    try:
+        check_memory_files()
+    except OSError as error:
+        text = f"in-memory files, which clusters and workers need, do not work: {error.strerror}"
+        yield failure("machine", text, "Mount /proc, and allow memfd_create in the seccomp filter.")
     if not config.disable_mlock:
         try:
             hardening.require_lockable()

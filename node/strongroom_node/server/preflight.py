@@ -1,0 +1,29 @@
+"""Checks at startup what a cluster node first needs when it is unsealed.
+
+Without them `operator init` would create the keys, and only then find that the node cannot serve.
+"""
+
+from strongroom_cluster.listener import bind_cluster_port
+from strongroom_node.config.addresses import split_address
+from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.config.schema import ServerConfig
+from strongroom_storage.memory_file import check_memory_files
+
+
+def check_cluster_prerequisites(config: ServerConfig) -> None:
+    """Raise ConfigInvalid unless the node can load its cluster certificate and bind its cluster port.
+
+    Call it after the API listeners are bound, so that a conflict with one of them is detected too.
+    """
+    try:
+        check_memory_files()
+    except OSError as error:
+        raise ConfigInvalid(f"cannot keep the cluster's TLS key in memory: {error.strerror}") from error
+    address = next(listener.cluster_address for listener in config.listeners if listener.type == "tcp")
+    try:
+        bind_cluster_port(*split_address(address)).close()
+    except OSError as error:
+        raise ConfigInvalid(
+            f"cannot bind the cluster address {address}: {error.strerror}; free it, or set the listener's"
+            " cluster_address (by default the API port plus one) and cluster_addr to another one"
+        ) from error
