@@ -95,7 +95,19 @@ def test_init_with_an_automatic_seal(strongroom, vault: FakeVault) -> None:
         "securely distribute the key shares printed above.\n"
     )
     strongroom("operator", "init", "-key-shares=3")
-    assert vault.asked[3].json["secret_shares"] == 3
+    assert vault.asked[3].json["secret_shares"] == vault.asked[3].json["recovery_shares"] == 3
+
+
+@pytest.mark.parametrize("output_format", ["table", "json"])
+def test_init_without_a_root_token_prints_the_keys_and_fails(strongroom, vault: FakeVault, output_format) -> None:
+    vault.answer("GET", "sys/seal-status", {"type": "shamir"})
+    vault.answer("PUT", "sys/init", INIT | {"root_token": "", "warnings": ["disk full"]})
+    result = strongroom("operator", "init", f"-format={output_format}")
+    assert result.code == 2
+    assert "qg==" in result.out
+    assert "Initial Root Token" not in result.out
+    assert "disk full" in result.err
+    assert "generate-root" in result.err
 
 
 def test_init_status(strongroom, vault: FakeVault) -> None:

@@ -6,9 +6,9 @@ from typing import Any, Final
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.pgp_keys import read_key, read_keys
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, SERVER_ERROR
+from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.output import print_once, print_value
+from strongroom_node.cli.output import print_once, print_value, print_warnings
 from strongroom_node.cli.plain import wrap
 from strongroom_node.client.secret import Body
 
@@ -33,6 +33,10 @@ RECOVERY: Final = (
     "Recovery key initialized with {shares} key shares and a key threshold of {threshold}. Please securely "
     "distribute the key shares printed above."
 )
+NO_ROOT_TOKEN: Final = (
+    "Error initializing: the server created its keys but no root token. Keep any keys printed above; "
+    '"{program} operator generate-root" needs them.'
+)
 
 
 def _run(context: Context) -> int:
@@ -41,9 +45,13 @@ def _run(context: Context) -> int:
     seal = context.call("", "GET", "sys/seal-status", is_certain=True).data()
     is_auto = bool(seal.get("recovery_seal"))
     body = request_body(context, is_auto=is_auto)
-    answer = context.call("Error initializing", "PUT", "sys/init", body).data()
-    shares = _shares(answer, body, is_auto=is_auto)
-    return print_once(context, lambda shown: _print(shown, shares))
+    response = context.call("Error initializing", "PUT", "sys/init", body).data()
+    shares = _shares(response, body, is_auto=is_auto)
+    code = print_once(context, lambda shown: _print(shown, shares))
+    print_warnings(context, _texts(response.get("warnings")))
+    if not shares["root_token"]:
+        raise CommandFailed(wrap(NO_ROOT_TOKEN.format(program=context.program), 0))
+    return code
 
 
 def _print(context: Context, shares: Body) -> int:
@@ -53,6 +61,8 @@ def _print(context: Context, shares: Body) -> int:
         context.streams.line(f"Unseal Key {index}: {key}")
     for index, key in enumerate(shares["recovery_keys_b64"], 1):
         context.streams.line(f"Recovery Key {index}: {key}")
+    if not shares["root_token"]:
+        return OK
     context.streams.line(f"\nInitial Root Token: {shares['root_token']}")
     counts = {"shares": shares["unseal_shares"], "threshold": shares["unseal_threshold"]}
     if shares["unseal_keys_b64"] and counts["shares"]:
@@ -67,18 +77,18 @@ def _print(context: Context, shares: Body) -> int:
 
 
 def request_body(context: Context, *, is_auto: bool) -> Body:
-    """The body of `sys/init`: Shamir's seal gets unseal shares, any other recovery shares, each 5 and 3 by default."""
+    """Build the body of `sys/init`, with 5 shares and a threshold of 3 by default.
+
+    With auto-unseal, -key-shares and -key-threshold are the defaults of the recovery flags. They are sent too, so that
+    the server warns about them.
+    """
     flags = context.flags
-    kind, other = ("recovery", "key") if is_auto else ("key", "recovery")
     counts: dict[str, int] = {}
-    for prefix in (kind, other):
-        name = "secret" if prefix == "key" else "recovery"
-        for what, default in (("shares", SHARES_DEFAULT), ("threshold", THRESHOLD_DEFAULT)):
-            flag = f"{prefix}-{what}"
-            fallback = default if prefix == kind else 0
-            counts[f"{name}_{what}"] = flags.number(flag) if flags.given(flag) else fallback
-    if not is_auto:
-        counts["recovery_shares"] = counts["recovery_threshold"] = 0
+    for name, default in (("shares", SHARES_DEFAULT), ("threshold", THRESHOLD_DEFAULT)):
+        key_flag, recovery_flag = f"key-{name}", f"recovery-{name}"
+        key_count = flags.number(key_flag) if flags.given(key_flag) else 0 if is_auto else default
+        recovery_count = flags.number(recovery_flag) if flags.given(recovery_flag) else key_count or default
+        counts |= {f"secret_{name}": key_count, f"recovery_{name}": recovery_count if is_auto else 0}
     root_key = flags.text("root-token-pgp-key")
     body: Body = {
         "secret_shares": counts["secret_shares"],
@@ -100,8 +110,8 @@ def _shares(answer: Body, body: Body, *, is_auto: bool) -> Body:
     return {
         "unseal_keys_b64": keys,
         "unseal_keys_hex": _texts(answer.get("keys")),
-        "unseal_shares": 1 if is_auto and not body["secret_shares"] else body["secret_shares"],
-        "unseal_threshold": 1 if is_auto and not body["secret_threshold"] else body["secret_threshold"],
+        "unseal_shares": 1 if is_auto else body["secret_shares"],
+        "unseal_threshold": 1 if is_auto else body["secret_threshold"],
         "recovery_keys_b64": recovery,
         "recovery_keys_hex": _texts(answer.get("recovery_keys")) or [_hex(key) for key in recovery],
         "recovery_keys_shares": body["recovery_shares"],
@@ -133,6 +143,7 @@ def _status(context: Context) -> int:
 INIT: Final = Command(
     "[options]",
     """Initializes a server: makes its keys, splits the unseal key into shares, and prints them once.
+With an auto-unseal seal the shares are recovery keys.
 
     $ vault operator init
     $ vault operator init -key-shares=3 -key-threshold=2""",

@@ -2,8 +2,10 @@
 
 import base64
 from collections.abc import Sequence
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass, field, replace
+from typing import Any, Final
+
+from msgspec import structs
 
 from strongroom_node.core.ceremonies.bodies import InitBody
 from strongroom_node.core.ceremonies.custody import NO_PLAN, SEAL_CONFIG_PATH, Custody
@@ -11,6 +13,26 @@ from strongroom_node.core.ceremonies.pgp import Recipient, encrypt_shares, read_
 from strongroom_node.core.ceremonies.refusals import refusals
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.seal.shares import SharePlan, split_key
+
+_RECOVERY_FIELDS: Final = {
+    "secret_shares": "recovery_shares",
+    "secret_threshold": "recovery_threshold",
+    "pgp_keys": "recovery_pgp_keys",
+}
+"""Each field that describes unseal keys, and its counterpart for recovery keys."""
+
+_USED_FOR_RECOVERY: Final = (
+    'The seal "{kind}" unseals automatically, so {fields} were applied to the recovery keys. These are recovery keys:'
+    " they authorize generate-root, rekey and a seal change, but cannot unseal the server if the seal's key is lost."
+)
+_NO_ROOT_TOKEN: Final = "The server is initialized, but no root token could be created: {cause}. {advice}"
+_GENERATE_ROOT: Final = (
+    "Keep these keys: they are not shown again. Fix the cause, {unseal} the server, and create a root token with"
+    ' "operator generate-root".'
+)
+_START_OVER: Final = (
+    "Without recovery keys none can be generated later: fix the cause, empty the storage, and initialize again."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +42,7 @@ class InitOrder:
     plan: SharePlan
     recipients: tuple[Recipient, ...] = ()
     root_recipient: Recipient | None = None
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,41 +53,59 @@ class InitKeys:
     shares: tuple[bytes, ...] = field(repr=False)
     is_recovery: bool
 
-    def answer(self, root_token: str) -> dict[str, Any]:
-        """Vault's shape. Recovery keys are left out when there are none."""
-        given = key_fields("keys", () if self.is_recovery else self.shares)
+    def build_response(self, root_token: str, warnings: Sequence[str]) -> dict[str, Any]:
+        """Build the response in Vault's shape. Recovery keys and warnings are omitted when there are none."""
+        response = key_fields("keys", () if self.is_recovery else self.shares)
         if self.is_recovery and self.shares:
-            given |= key_fields("recovery_keys", self.shares)
-        return {**given, "root_token": root_token}
+            response |= key_fields("recovery_keys", self.shares)
+        response["root_token"] = root_token
+        if warnings:
+            response["warnings"] = list(warnings)
+        return response
+
+    def explain_missing_token(self, cause: str) -> str:
+        """Return the warning for an initialization that created these keys but no root token."""
+        advice = _GENERATE_ROOT.format(unseal="restart" if self.is_recovery else "unseal")
+        return _NO_ROOT_TOKEN.format(cause=cause, advice=advice if self.shares else _START_OVER)
 
 
 async def check_init(body: InitBody, custody: Custody) -> InitOrder:
-    """What a request orders. Raises BadRequest in Vault's words and order."""
-    barrier_fields = {
-        "secret_shares": body.secret_shares,
-        "secret_threshold": body.secret_threshold,
-        "pgp_keys": body.pgp_keys,
-    }
-    recovery_fields = {
-        "recovery_shares": body.recovery_shares,
-        "recovery_threshold": body.recovery_threshold,
-        "recovery_pgp_keys": body.recovery_pgp_keys,
-    }
-    wrong = [name for name, value in (barrier_fields if custody.seal.stores_keys else recovery_fields).items() if value]
-    if wrong:
-        raise BadRequest(f"parameters {','.join(wrong)} not applicable to seal type {custody.seal.kind}")
+    """Validate a request. Raises BadRequest with Vault's messages, in Vault's order."""
+    seal = custody.seal
+    if seal.stores_keys:
+        body, warnings = _apply_to_recovery_keys(body, seal.kind)
+    elif misplaced := [name for name in _RECOVERY_FIELDS.values() if getattr(body, name)]:
+        raise BadRequest(f"parameters {','.join(misplaced)} not applicable to seal type {seal.kind}")
     if custody.is_initialized:
         raise BadRequest("Vault is already initialized")
-    if custody.seal.stores_keys:
-        order = await _checked(
-            "recovery", SharePlan(body.recovery_shares, body.recovery_threshold), body.recovery_pgp_keys
-        )
+    if seal.stores_keys:
+        plan = SharePlan(body.recovery_shares, body.recovery_threshold)
+        order = replace(await _checked("recovery", plan, body.recovery_pgp_keys), warnings=warnings)
     else:
         order = await _checked("seal", SharePlan(body.secret_shares, body.secret_threshold), body.pgp_keys)
     if not body.root_token_pgp_key:
         return order
     with refusals():
-        return InitOrder(order.plan, order.recipients, read_recipient(body.root_token_pgp_key))
+        return replace(order, root_recipient=read_recipient(body.root_token_pgp_key))
+
+
+def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[str, ...]]:
+    """Read the fields for unseal keys as those for recovery keys, and return the body with a warning.
+
+    Raises BadRequest if the request gives both with different values: either choice would surprise the operator.
+    """
+    given = {name: twin for name, twin in _RECOVERY_FIELDS.items() if getattr(body, name)}
+    if not given:
+        return body, ()
+    conflicts = [name for name, twin in given.items() if getattr(body, twin) not in (0, [], getattr(body, name))]
+    if conflicts:
+        raise BadRequest(
+            f"parameters {','.join(conflicts)} not applicable to seal type {kind}: they differ from"
+            f" {','.join(given[name] for name in conflicts)}; use only -recovery-shares, -recovery-threshold and"
+            " -recovery-pgp-keys"
+        )
+    merged = structs.replace(body, **{twin: getattr(body, name) for name, twin in given.items()})
+    return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(given)),)
 
 
 async def make_keys(order: InitOrder, custody: Custody) -> InitKeys:

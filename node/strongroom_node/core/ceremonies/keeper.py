@@ -229,12 +229,19 @@ class Keeper:
         keys = await make_keys(order, self.custody)
         self._has_seal.set()
         log.info("initialized", seal=self.custody.seal.kind, shares=order.plan.shares)
-        token = await self._first_root_token(keys.root_key)
+        token, warnings = "", list(order.warnings)
+        try:
+            await self._open(keys.root_key)
+            token = await self._make_root_token()
+        except Exception as error:  # noqa: BLE001  -- whatever failed, the shares exist only here and must be returned
+            # not log.exception: a renderer that shows local variables would print the root key
+            log.error("no root token made at init, use generate-root", error=type(error).__name__, reason=str(error))  # noqa: TRY400  -- see above
+            warnings.append(keys.explain_missing_token(str(error) or type(error).__name__))
         if token and order.root_recipient is not None:
             token = base64.b64encode(order.root_recipient.encrypt(token.encode())).decode()
         if not self.custody.seal.stores_keys and not self.is_sealed:
             await self._close()
-        return keys.answer(token)
+        return keys.build_response(token, warnings)
 
     async def _take_share(self, share: bytes, *, migrate: bool) -> None:
         if self.is_sealed and (root_key := await self._unsealing.take(share, migrate=migrate)) is not None:
@@ -267,16 +274,6 @@ class Keeper:
         await self._watching.stop()
         self._forget()
         self._barrier.seal()
-
-    async def _first_root_token(self, root_key: bytes) -> str:
-        """The first root token. If it cannot be made the keys must still reach their holders: they can make another."""
-        try:
-            await self._open(root_key)
-            return await self._make_root_token()
-        except Exception as error:  # noqa: BLE001  -- whatever failed, the shares exist once and must be answered
-            # not log.exception: a renderer that shows local variables would print the root key
-            log.error("no root token made at init, use generate-root", error=type(error).__name__, reason=str(error))  # noqa: TRY400  -- see above
-            return ""
 
     async def _open(self, root_key: bytes) -> None:
         """Open the barrier and make ready; closed again if that fails."""

@@ -105,6 +105,9 @@ async def test_keys_are_handed_out_even_if_no_root_token_could_be_made(house, ca
     house.fail_next = RuntimeError("disk full")
     made = await house.init(1, 1)
     assert made["root_token"] == ""
+    (warning,) = made["warnings"]
+    assert "no root token could be created: disk full" in warning
+    assert "operator generate-root" in warning
     logged = "".join(capsys.readouterr())
     assert "disk full" in logged
     assert "Traceback" not in logged, "a traceback may be rendered with local variables, and one of them is a key"
@@ -139,11 +142,12 @@ async def test_recovery_keys_may_be_left_out(static_house):
 @pytest.mark.parametrize(
     ("body", "message"),
     [
-        ({"secret_shares": 1}, "parameters secret_shares not applicable to seal type static"),
+        ({"secret_shares": 1}, "invalid recovery configuration: threshold must be at least one"),
         (
-            {"secret_shares": 5, "secret_threshold": 3, "pgp_keys": ["x"]},
-            "parameters secret_shares,secret_threshold,pgp_keys not applicable to seal type static",
+            {"secret_shares": 3, "secret_threshold": 3, "recovery_shares": 5, "recovery_threshold": 3},
+            "parameters secret_shares not applicable to seal type static: they differ from recovery_shares",
         ),
+        ({"pgp_keys": ["x"], "recovery_pgp_keys": ["y"]}, "parameters pgp_keys not applicable to seal type static"),
         ({"recovery_shares": 5}, "invalid recovery configuration: threshold must be at least one"),
         ({"recovery_threshold": 2}, "invalid recovery configuration: shares must be at least one"),
         ({"recovery_pgp_keys": ["x"]}, "invalid recovery configuration: "),
@@ -153,3 +157,25 @@ async def test_bad_recovery_orders_are_refused(static_house, body, message):
     with pytest.raises(BadRequest) as refused:
         await static_house.ask("PUT", "init", body)
     assert refused.value.messages[0].startswith(message)
+
+
+@pytest.mark.parametrize("defaults", [{}, {"recovery_shares": 5, "recovery_threshold": 3}], ids=["api", "vault-cli"])
+async def test_key_shares_become_recovery_shares_with_auto_unseal(static_house, defaults):
+    response = await static_house.init(5, 3, **defaults)
+    assert (len(response["recovery_keys"]), response["keys"]) == (5, [])
+    assert response["root_token"] == static_house.tokens[0]
+    assert "These are recovery keys" in response["warnings"][0]
+    status = await static_house.unseal(*response["recovery_keys"][:3])
+    assert (status["sealed"], status["n"], status["t"]) == (False, 5, 3)
+
+
+async def test_pgp_keys_encrypt_the_recovery_shares_with_auto_unseal(static_house, person):
+    response = await static_house.init(1, 1, pgp_keys=[person.key])
+    share = person.read(base64.b64decode(response["recovery_keys_base64"][0])).decode()
+    await static_house.keeper.custody.check_recovery_key(bytes.fromhex(share))
+
+
+async def test_a_failed_init_without_recovery_keys_says_to_start_over(static_house):
+    static_house.fail_next = RuntimeError("disk full")
+    response = await static_house.ask("PUT", "init", {})
+    assert "empty the storage, and initialize again" in response["warnings"][0]

@@ -1,5 +1,7 @@
 """A whole server process with an awskms seal, beside moto's server."""
 
+import re
+
 from support.moto import REGION
 from support.operator import Operator
 from support.server import running_production
@@ -24,17 +26,19 @@ def test_a_server_opens_by_itself_after_every_start(tmp_path, moto):
     seal = stanza(moto, "alias/server")
     with running_production(tmp_path, seal) as server:
         operator = Operator(server)
-        made = operator.init("-recovery-shares=3", "-recovery-threshold=2")
-        assert len(made["recovery_keys_b64"]) == 3
-        refused = operator.run("operator", "init", "-key-shares=1", "-key-threshold=1", status=2)
-        assert "parameters secret_shares,secret_threshold not applicable to seal type awskms" in refused
+        output = operator.run("operator", "init", "-key-shares=5", "-key-threshold=3")
+        keys = re.findall(r"^Recovery Key \d: (\S+)$", output, re.MULTILINE)
+        (operator.token,) = re.findall(r"^Initial Root Token: (\S+)$", output, re.MULTILINE)
+        assert len(keys) == 5
+        assert "These are recovery keys" in " ".join(output.split())
+        assert operator.table("operator", "unseal", keys[0])["Sealed"] == "false"
         operator.run("secrets", "enable", "-path=kept", "-version=2", "kv")
         operator.run("kv", "put", "-mount=kept", "a", "x=1")
         assert operator.table("status")["Seal Type"] == "awskms"
 
     moto.make_key("alias/server")  # the alias is led to another key
     with running_production(tmp_path, seal) as server:
-        operator = Operator(server, made["root_token"])
+        operator = Operator(server, operator.token)
         operator.wait_until_open()
         assert operator.run("kv", "get", "-field=x", "-mount=kept", "a") == "1"
         operator.wait_until(lambda: "stored keys wrapped with the current seal key" in server.log)
