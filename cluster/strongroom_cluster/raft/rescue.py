@@ -99,7 +99,12 @@ def read_peers(path: Path, node_id: str) -> Members:
 def _peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
     """Id, address and whether it votes. Raises RescueRefused."""
     match peer:
-        case {"id": str(name), "address": str(address)} if name and not peer.keys() - _KEYS:
+        case dict() if unknown := sorted(peer.keys() - _KEYS):
+            raise RescueRefused(
+                f"{path}: entry {number} has the unknown key {json.dumps(unknown[0][:64])};"
+                ' the keys are "id", "address" and "non_voter"'
+            )
+        case {"id": str(name), "address": str(address)} if name:
             is_non_voter = peer.get("non_voter", False)
         case _:
             raise RescueRefused(

@@ -8,6 +8,7 @@ from strongroom_node.config import availability
 from strongroom_node.config.report import Notice, Place
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
+from strongroom_storage.seal.shares import KEY_BYTES
 
 _LOOPBACK = ("http://127.0.0.1", "http://[::1]", "http://localhost")
 
@@ -56,6 +57,8 @@ def _advice(config: ServerConfig, given: Mapping[str, Place]) -> Iterator[Notice
     for seal in config.seals:
         if seal.type == "transit":
             yield from _transit_advice(seal)
+        elif seal.type == "static":
+            yield from _static_advice(seal)
     if config.raw_storage_endpoint:
         yield Notice(
             "raw_storage_endpoint opens sys/raw to every token with sudo on it", given.get("raw_storage_endpoint")
@@ -73,6 +76,15 @@ def _transit_advice(seal: SealConfig) -> Iterator[Notice]:
         yield Notice('seal "transit" reaches its server without TLS: its token travels in clear', seal.place)
     if str(seal.settings.get("tls_skip_verify", "")).lower() in ("true", "1", "t", "yes", "on"):
         yield Notice('seal "transit" does not verify its server: whoever answers gets the token', seal.place)
+
+
+def _static_advice(seal: SealConfig) -> Iterator[Notice]:
+    """Warn about a path of exactly 32 characters, which is a valid raw key and may already protect a store."""
+    for name in ("current_key", "previous_key"):
+        value = str(seal.settings.get(name, ""))
+        if len(value.encode()) == KEY_BYTES and value.startswith(("/", "./", "../", "~/")):
+            text = f'seal "static": {name} looks like a path, but its text is used as the key; a file is file:///PATH'
+            yield Notice(text, seal.place)
 
 
 def _changed(value: Any, prefixes: tuple[str, ...]) -> list[str]:

@@ -75,7 +75,9 @@ def read_key(setting: str, value: str, environment: Mapping[str, str] | None = N
         raw = value.encode()
     key = _decode(raw)
     if key is None:
-        raise SealConfigInvalid(f'seal "static": {setting} must be a 32-byte key: raw, in hexadecimal or in base64')
+        raise SealConfigInvalid(
+            f'seal "static": {setting} must be a 32-byte key: raw, in hexadecimal or in base64{_suggest_fix(value)}'
+        )
     return SecretBytes(key)
 
 
@@ -92,6 +94,19 @@ def make(settings: Mapping[str, Any]) -> StaticSeal:
             raise stanza.invalid("current_key_id and previous_key_id must differ")
         keys[previous_id] = read_key("previous_key", previous)
     return StaticSeal(current_id, keys)
+
+
+def _suggest_fix(value: str) -> str:
+    """Explain a value that is no key. A mistyped key may start with a slash, so only an existing path is repeated."""
+    if value.startswith(("file://", "env://")):
+        return f"; {value} holds something else (`openssl rand -base64 32` generates a key)"
+    if os.path.isfile(value):  # noqa: PTH113 -- Path.is_file raises for a name that is too long
+        return f"; this is a path: write file://{Path(value).absolute()}"
+    if value.startswith("$"):
+        return "; to read an environment variable, write env://NAME"
+    if value.startswith(("/", "~", "@", "file:")) or "." in value:
+        return "; if this is a path, write file:///PATH"
+    return ""
 
 
 def _read_file(setting: str, path: Path) -> bytes:

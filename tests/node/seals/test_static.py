@@ -4,6 +4,9 @@ import base64
 
 import pytest
 
+from strongroom_node.config.notices import notices_of
+from strongroom_node.config.schema import ServerConfig
+from strongroom_node.config.seal import SealConfig
 from strongroom_node.seals.static import make, read_key
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 
@@ -81,3 +84,26 @@ async def test_a_blob_of_the_previous_key_opens_and_asks_to_be_wrapped_again():
     with pytest.raises(UnwrapFailed, match="'b', which is neither current nor previous"):
         await old.unwrap(await new.wrap(b"root key"))
     assert "00" * 8 not in repr(new)
+
+
+def test_a_path_without_its_scheme_is_explained(tmp_path):
+    path = tmp_path / "seal.key"
+    path.write_bytes(KEY)
+    with pytest.raises(SealConfigInvalid, match=f"this is a path: write file://{path}$"):
+        read_key("current_key", str(path))
+
+
+@pytest.mark.parametrize(
+    ("value", "advice"),
+    [("/absent/seal.key", "write file:///PATH"), ("/" + "Q" * 40, "write file:///PATH"), ("$KEY", "write env://NAME")],
+)
+def test_a_value_that_may_be_a_mistyped_key_is_explained_but_not_repeated(value, advice):
+    with pytest.raises(SealConfigInvalid, match=advice) as error:
+        read_key("current_key", value)
+    assert value not in str(error.value)
+
+
+def test_a_path_as_long_as_a_key_gets_a_warning():
+    seal = SealConfig("static", settings={"current_key": "/etc/strongroom/keys/my-seal.key"})
+    (notice,) = notices_of(ServerConfig(seals=(seal,)), {})
+    assert "current_key looks like a path, but its text is used as the key" in str(notice)

@@ -128,7 +128,15 @@ def _cluster_port(config: ServerConfig) -> Iterator[Finding]:
         return
     host, port = split_address(first.cluster_address)
     named = int(dialled(config.cluster_addr).rpartition(":")[2])
-    if named != port:
+    api_ports = {listener.port for listener in config.listeners if listener.type == "tcp"}
+    if port == first.port and host == first.host:
+        text = f"the listener's cluster_address is its API address, {first.address}"
+        yield failure("address", text, f"Remove cluster_address, or give it another port, such as {port + 1}.")
+    elif named != port and named in api_ports:
+        text = f"cluster_addr names port {named}, which is the API port; the cluster port is {port}"
+        address = dialled(config.cluster_addr).rpartition(":")[0]
+        yield warning("address", text, f'Set cluster_addr = "https://{address}:{port}".')
+    elif named != port:
         text = f"cluster_addr sends other nodes to port {named}, and this node awaits them at {port}"
         repair = f'Unless something forwards the one to the other: cluster_address = "{host}:{named}" in the listener.'
         yield warning("address", text, repair)

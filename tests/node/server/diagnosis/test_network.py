@@ -29,3 +29,23 @@ def test_a_cluster_port_where_the_node_does_not_listen_is_named(cluster_addr, po
         assert found == []
     else:
         assert found == [f"cluster_addr sends other nodes to port {ports[0]}, and this node awaits them at {ports[1]}"]
+
+
+@pytest.mark.parametrize(
+    ("cluster_address", "repair"),
+    [
+        ("127.0.0.1:8211", 'Set cluster_addr = "https://one:8211".'),
+        ("127.0.0.1:8210", "Remove cluster_address, or give it another port, such as 8211."),
+    ],
+)
+def test_the_api_port_is_never_advised_as_the_cluster_port(cluster_address, repair):
+    listener = ListenerConfig(address="127.0.0.1:8210", cluster_address=cluster_address)
+    config = ServerConfig(
+        api_addr="https://one:8210",
+        cluster_addr="https://one:8210",
+        listeners=(listener,),
+        storage=StorageConfig("raft"),
+    )
+    (finding,) = look_at_addresses(config)
+    assert "API" in finding.text
+    assert finding.repair == repair
