@@ -103,7 +103,8 @@ def _index(parts: Parts, acl: ACL, path: str) -> int | str:
     decision = rules.check(Operation.READ, one, fields=fields)
     if not decision.allowed or (found is not None and found[0].sudo and not decision.sudo):
         return _DENIED
-    if route is None or found is None or found[0].record is None or route.mount.tainted or "//" in path:
+    is_watchable = len(path) <= PATH_LENGTH_MAX and "//" not in path
+    if route is None or found is None or found[0].record is None or route.mount.tainted or not is_watchable:
         return _UNKNOWN
     key = found[0].record(route.engine, found[1])
     return _UNKNOWN if key is None else route.engine.view.index_of(key)

@@ -40,8 +40,6 @@ def read_paths(given: Mapping[str, Any]) -> Known:
     if len(given) > PATHS_MAX:
         raise BadRequest(f"at most {PATHS_MAX} paths may be watched at once")
     for path, index in given.items():
-        if len(path) > PATH_LENGTH_MAX:
-            raise BadRequest(f"a watched path exceeds the limit of {PATH_LENGTH_MAX} characters")
         if index is not None and (type(index) is not int or index < 0):
             raise BadRequest(f"the index of {path!r} must be a number from an earlier answer, 0 or null")
     return given

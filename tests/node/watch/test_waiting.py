@@ -191,8 +191,8 @@ async def test_a_large_body_and_a_long_path_are_rejected(node):
     request = Request(Operation.UPDATE, "sys/watch", token="root", body=body, unread=leave(body))
     with pytest.raises(RequestTooLarge, match=f"limit of {BODY_BYTES_MAX} bytes"):
         await node.core.traffic.handle(request)
-    with pytest.raises(BadRequest, match="limit of 1024 characters"):
-        await answer(node, **{"a" * 1025: 0})
+    path = "secret/data/" + "a" * 1024
+    assert (await answer(node, **{path: 0}))["refused"] == {path: "cannot be watched"}
 
 
 async def test_the_paths_of_all_watches_have_one_budget(node, monkeypatch):
