@@ -13,6 +13,8 @@ from typing import Any, Final
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 
+from strongroom_node.sdk.keys import load_subject_key
+
 CHAIN_BYTES_MAX: Final = 32 << 10
 """Of all certificates that a client sends. OpenSSL would take 100 KiB, and keep them while the connection lives."""
 
@@ -63,7 +65,7 @@ _judging: Final = _Verify(_judge)
 def has_usual_key(der: bytes) -> bool:
     """True if signatures by the key of a certificate can be checked without much work."""
     try:
-        key = x509.load_der_x509_certificate(der).public_key()
+        key = load_subject_key(x509.load_der_x509_certificate(der))
     except Exception:  # noqa: BLE001  -- raised into OpenSSL, it would be answered with whatever stands on the stack
         return False
     if isinstance(key, rsa.RSAPublicKey):

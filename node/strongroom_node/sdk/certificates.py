@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_public_key
 
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
+from strongroom_node.sdk.keys import check_key_algorithm, load_subject_key
 from strongroom_storage.memory_file import expose_as_file
 
 UNREADABLE: Final = (
@@ -74,13 +75,24 @@ def read_certificates(text: str) -> tuple[x509.Certificate, ...]:
         raise ValueError("no certificate in PEM that can be read") from error
 
 
+def check_pem_keys(text: str) -> None:
+    """Raise ValueError if untrusted PEM is malformed, or has a key that is expensive to load; see `keys.py`."""
+    for block in pem_blocks(text):
+        check_key_algorithm(block.der)
+
+
+def load_public_key(text: str) -> PublicKeyTypes:
+    """Load an untrusted public key in PEM. Raises UNREADABLE."""
+    check_pem_keys(text)
+    return load_pem_public_key(text.encode("ascii", "replace"))
+
+
 def read_public_key(text: str) -> PublicKeyTypes:
-    """The public key in a PEM text: by itself, or in a certificate. Raises ValueError."""
-    data = text.encode("ascii", "replace")
+    """Return the public key in a PEM text: by itself, or in a certificate. Raises ValueError."""
     try:
-        if b"BEGIN CERTIFICATE" in data:
-            return x509.load_pem_x509_certificate(data).public_key()
-        return load_pem_public_key(data)
+        if "BEGIN CERTIFICATE" in text:
+            return load_subject_key(x509.load_pem_x509_certificate(text.encode("ascii", "replace")))
+        return load_public_key(text)
     except UNREADABLE as error:
         raise ValueError("no key in PEM that can be read") from error
 
@@ -109,6 +121,7 @@ def trust(context: ssl.SSLContext, authorities: str) -> None:
 def load_certificate(context: ssl.SSLContext, certificate: str, key: str) -> None:
     """Load a PEM certificate and its key without writing the key to a disk. Raises ValueError."""
     try:
+        check_pem_keys(key)
         with expose_as_file(_normalize_lines(f"{certificate}\n{key}\n".encode())) as path:
             context.load_cert_chain(path, password=lambda: "")
     except (OSError, ValueError):

@@ -7,7 +7,9 @@ from dataclasses import replace
 
 import pytest
 import trustme
+from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, rsa
+from support import keys
 from support.certificates import Authority
 from support.edge import edge
 
@@ -95,6 +97,15 @@ async def test_keys_that_would_keep_the_node_busy_are_refused(tls, tmp_path):
 )
 def test_usual_keys(make, usual):
     assert client_certificates.has_usual_key(Authority().issue(key=make()).der) is usual
+
+
+def test_a_diffie_hellman_key_is_rejected_without_being_loaded(monkeypatch):
+    """Loading it takes seconds, and the client is not authenticated yet."""
+    der = keys.replace_key(Authority().certificate, keys.DH_PUBLIC)
+    loaded = []
+    monkeypatch.setattr(x509.Certificate, "public_key", loaded.append)
+    assert not client_certificates.has_usual_key(der)
+    assert not loaded
 
 
 def test_what_cannot_be_read_has_no_usual_key():

@@ -18,6 +18,7 @@ from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.keys import load_subject_key
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction
@@ -122,7 +123,7 @@ def _wanted(_before: Certificate | None, request: Request) -> Certificate:
         raise BadRequest(f"type must be {PKCS7} or {PLAIN}")
     try:
         pem = decode_base64(request.get("aws_public_cert", "")).decode()
-        load(pem).public_key()
+        load_subject_key(load(pem))
     except UNREADABLE as error:
         raise BadRequest("aws_public_cert must be a certificate in PEM, in base64") from error
     return Certificate(pem=pem, type=kind)

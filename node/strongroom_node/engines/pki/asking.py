@@ -20,6 +20,9 @@ from strongroom_node.engines.pki.together import Steps
 from strongroom_node.sdk.certificates import UNREADABLE, pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
+from strongroom_node.sdk.keys import (
+    load_subject_key,
+)
 from strongroom_node.sdk.request import Request
 
 CSR_BYTES_MAX: Final = 64 << 10
@@ -66,7 +69,7 @@ def read_csr(text: str) -> Steps[CSR]:
         signed = der.part(data, 0)  # the library would write it anew
         written = der.part(signed, 2)
         yield
-        public: Any = csr.public_key()
+        public: Any = load_subject_key(csr)
         kind = kind_of(public)
         yield
         made = CSR(csr.subject, csr.extensions, kind, public_as_written(public, kind, written))

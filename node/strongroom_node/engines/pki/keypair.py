@@ -10,6 +10,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from strongroom_node.engines.pki.constraints import RSA_BITS_MIN, KeyKind
 from strongroom_node.sdk.certificates import UNREADABLE, Block, pem
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.keys import (
+    PRIVATE_KEY_BYTES_MAX,
+    is_pss_only,
+    load_private_key,
+    validate_private_key,
+)
 
 Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
@@ -37,6 +43,9 @@ _UNCOMPRESSED: Final = b"\x04"
 """The first byte of a point that has both coordinates (SEC 1, section 2.3.3)."""
 _LABELS: Final = {"rsa": "RSA PRIVATE KEY", "ec": "EC PRIVATE KEY"}
 PRIVATE_LABELS: Final = ("PRIVATE KEY", *_LABELS.values())
+PSS_ONLY: Final = (
+    "a CA key that is restricted to RSA-PSS (id-RSASSA-PSS) is not supported; use a plain RSA key with use_pss=true"
+)
 
 
 def wanted_kind(name: str, bits: int) -> KeyKind:
@@ -131,18 +140,36 @@ def load_private(der: bytes) -> Private:
     return cast("Private", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
 
 
-def read_private(block: Block) -> Private:
-    """A key of a PEM text. Raises BadRequest. Takes 300 ms for RSA-4096."""
+def parse_private(block: Block) -> Private:
+    """Parse a request's private key and check its type and size, without validating it. Raises BadRequest."""
     try:
-        key = serialization.load_der_private_key(block.der, None)
+        key = load_private_key(block.der)
     except UNREADABLE:
         raise BadRequest(
-            "the private key cannot be read; it must be PKCS#8, PKCS#1 or SEC 1 without a password"
+            "the private key cannot be read; it must be an RSA, EC or Ed25519 key of at most "
+            f"{PRIVATE_KEY_BYTES_MAX} bytes, in PKCS#8, PKCS#1 or SEC 1 without a password"
         ) from None
     kind = kind_of(key)
     if kind.type == "rsa":
         wanted_kind("rsa", kind.bits)
     return cast("Private", key)
+
+
+def validate_private(key: Private) -> None:
+    """Prove with one signature that a private key belongs to its public key. Blocks; raises BadRequest."""
+    try:
+        validate_private_key(key)
+    except ValueError as error:
+        raise BadRequest(f"the private key is invalid: {error}") from None
+
+
+def read_private(block: Block) -> Private:
+    """Parse and validate a CA key that is being imported. Blocks for one signature; raises BadRequest."""
+    if is_pss_only(block.der):
+        raise BadRequest(f"unable to import the private key: {PSS_ONLY}")
+    key = parse_private(block)
+    validate_private(key)
+    return key
 
 
 def key_block(key: Private, form: str) -> Block:

@@ -23,6 +23,9 @@ from strongroom_node.engines.pki.signing import SigningWay, read_back
 from strongroom_node.sdk.certificates import UNREADABLE, is_authority, pem, pem_blocks, readable
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
+from strongroom_node.sdk.keys import (
+    load_subject_key,
+)
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -116,7 +119,7 @@ def _read_root(text: str) -> x509.Certificate:
     try:
         blocks = pem_blocks(text)
         certificate = readable(x509.load_der_x509_certificate(blocks[0].der))
-        kind_of(certificate.public_key())
+        kind_of(load_subject_key(certificate))
     except (*UNREADABLE, IndexError):
         raise BadRequest("certificate could not be PEM-decoded") from None
     if not is_authority(certificate):

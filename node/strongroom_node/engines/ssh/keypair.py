@@ -5,11 +5,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, cast
 
-from cryptography.exceptions import InternalError, InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
+from strongroom_node.sdk.certificates import check_pem_keys
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.keys import (
+    validate_private_key,
+)
 
 Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
@@ -74,32 +78,20 @@ def read_public(text: str) -> Public:
 
 
 def read_private(text: str) -> Private:
-    """A private key in PEM, of OpenSSH or of others. Raises BadRequest."""
+    """Load and validate a private key in PEM, in OpenSSH's format or another. Raises BadRequest."""
     try:
         if len(text) > KEY_TEXT_BYTES_MAX:
             raise ValueError
+        check_pem_keys(text)
         load = serialization.load_ssh_private_key if "OPENSSH" in text else serialization.load_pem_private_key
         private = load(text.encode(), None, unsafe_skip_rsa_key_validation=True)
-        if isinstance(private, rsa.RSAPrivateKey):
-            _try(private)
+        validate_private_key(private)
     except UNREADABLE:
         raise BadRequest("could not parse private_key provided value: not an unencrypted key in PEM") from None
     is_curve_known = not isinstance(private, ec.EllipticCurvePrivateKey) or private.curve.name in _CURVE_NAMES
     if not isinstance(private, Private) or not is_curve_known:
         raise BadRequest("could not parse private_key provided value: not a type of key that signs certificates")
     return private
-
-
-def _try(key: rsa.RSAPrivateKey) -> None:
-    """Raise ValueError unless the two halves fit.
-
-    The library would test whether the primes are primes, and no other thread would run for half a second (RSA-4096).
-    """
-    signed = (padding.PKCS1v15(), hashes.SHA256())
-    try:
-        key.public_key().verify(key.sign(b"", *signed), b"", *signed)
-    except (InvalidSignature, InternalError) as error:
-        raise ValueError("the numbers of the key do not belong together") from error
 
 
 def public_text(key: Public) -> str:

@@ -16,6 +16,9 @@ from strongroom_node.engines.transit.record import Key
 from strongroom_node.sdk.certificates import UNREADABLE, pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
+from strongroom_node.sdk.keys import (
+    load_subject_key,
+)
 from strongroom_node.sdk.names import checked_name
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -115,7 +118,7 @@ def check_chain(chain: list[x509.Certificate], stored: Stored) -> tuple[bytes, .
     if len(chain) > 1 and not _is_ca(chain[-1]):
         raise BadRequest(f"{refused}certificate in the last element is not a valid CA certificate")
     try:
-        leaf = public_der(cast("Public", chain[0].public_key()))
+        leaf = public_der(cast("Public", load_subject_key(chain[0])))
     except UNREADABLE:
         leaf = b""
     if leaf != stored.public:

@@ -29,10 +29,13 @@ from strongroom_node.engines.transit.kinds import (
 )
 from strongroom_node.engines.transit.material import Stored
 from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VERSIONS_MAX, Key, Stamp
-from strongroom_node.engines.transit.wrapping import check_kind, check_rsa
+from strongroom_node.engines.transit.wrapping import check_kind
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.keys import (
+    check_rsa_numbers,
+)
 from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 
 _NANOSECONDS: Final = 1_000_000_000
@@ -288,6 +291,8 @@ def _rsa(kind: Kind, entry: dict[str, Any]) -> Stored:
         check_kind(kind, public)
         return Stored(type=kind.name, public=public_der(public))
     d, (p, q) = _int(numbers["D"]), (_int(prime) for prime in numbers["Primes"])
+    if max(number.bit_length() for number in (d, p, q)) > kind.bits:
+        raise BadRequest(f"the backup has numbers that are too large for a key of type {kind.name}")
     made = rsa.RSAPrivateNumbers(
         p,
         q,
@@ -297,7 +302,10 @@ def _rsa(kind: Kind, entry: dict[str, Any]) -> Stored:
         rsa.rsa_crt_iqmp(p, q),
         rsa.RSAPublicNumbers(_int(numbers["E"]), _int(numbers["N"])),
     )
-    check_rsa(made)
+    try:
+        check_rsa_numbers(made)  # no test signature: a backup may have thousands of versions
+    except ValueError as error:
+        raise BadRequest(f"error importing key: {error}") from None
     private = made.private_key(unsafe_skip_rsa_key_validation=True)
     check_kind(kind, private.public_key())
     return Stored(type=kind.name, secret=private_der(private), public=public_der(private.public_key()))

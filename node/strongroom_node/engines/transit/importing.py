@@ -4,7 +4,6 @@ from functools import partial
 from typing import Any, Final, cast
 
 import msgspec
-from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from strongroom_node.engines.transit import record, versions
@@ -24,7 +23,7 @@ from strongroom_node.engines.transit.wrapping import (
     unwrap,
     wrapping_version,
 )
-from strongroom_node.sdk.certificates import UNREADABLE
+from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
 from strongroom_node.sdk.names import checked_name, is_name
@@ -184,7 +183,7 @@ def _read_peer(text: str, kind: Kind) -> ec.EllipticCurvePublicKey:
     if len(text) > PUBLIC_TEXT_BYTES_MAX:
         raise BadRequest(f"the peer public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
     try:
-        peer = serialization.load_pem_public_key(text.encode())
+        peer = load_public_key(text)
     except UNREADABLE:
         raise BadRequest("failed to parse supplied peer public key PEM") from None
     if not isinstance(peer, ec.EllipticCurvePublicKey) or kind.curve is None or peer.curve.name != kind.curve.name:

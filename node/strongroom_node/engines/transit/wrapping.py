@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from strongroom_node.engines.transit import versions
 from strongroom_node.engines.transit.asymmetric import (
     SEED_BYTES,
+    Private,
     RSAVersion,
-    load_private,
     public_der,
     public_text,
 )
@@ -27,10 +27,15 @@ from strongroom_node.engines.transit.kinds import (
     Kind,
 )
 from strongroom_node.engines.transit.material import Stored
-from strongroom_node.sdk.certificates import UNREADABLE
+from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.keys import (
+    check_key_algorithm,
+    load_private_key,
+    validate_private_key,
+)
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -119,14 +124,20 @@ def read_material(kind: Kind, secret: bytes) -> Stored:
             raise BadRequest(f"error importing key: invalid key size {len(secret)} bytes for key type {kind.name}")
         return versions.of_raw(kind, secret)
     try:
-        private = load_private(secret)
+        check_key_algorithm(secret)
+    except ValueError:
+        raise BadRequest(f"error importing key: invalid key type: expected {kind.name}, got another") from None
+    try:
+        private = cast("Private", load_private_key(secret))
     except UNREADABLE:
         raise BadRequest("error importing key: error parsing asymmetric key: not an unencrypted PKCS#8 key") from None
     check_kind(kind, private.public_key())
     if isinstance(private, ed25519.Ed25519PrivateKey):
         return versions.of_ed25519(private)
-    if isinstance(private, rsa.RSAPrivateKey):
-        check_rsa(private.private_numbers())
+    try:
+        validate_private_key(private)
+    except ValueError as error:
+        raise BadRequest(f"error importing key: {error}") from None
     return versions.of_private(kind, private)
 
 
@@ -137,7 +148,7 @@ def read_public(kind: Kind, text: str) -> Stored:
     if len(text) > PUBLIC_TEXT_BYTES_MAX:
         raise BadRequest(f"the public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
     try:
-        public = serialization.load_pem_public_key(text.encode())
+        public = load_public_key(text)
     except UNREADABLE:
         raise BadRequest("error importing key: error parsing public key: not a public key in PEM") from None
     check_kind(kind, public)
@@ -158,28 +169,6 @@ def check_kind(kind: Kind, public: object) -> None:
         found = "another"
     if found != kind.name:
         raise BadRequest(f"error importing key: invalid key type: expected {kind.name}, got {found}")
-
-
-def check_rsa(numbers: rsa.RSAPrivateNumbers) -> None:
-    """Raise BadRequest unless the numbers belong together.
-
-    OpenSSL would also test whether the primes are primes, which stops everybody else for 300 ms (RSA-4096), and whose
-    failing harms nobody but who brought the key.
-    """
-    p, q, e = numbers.p, numbers.q, numbers.public_numbers.e
-    is_right = (
-        p * q == numbers.public_numbers.n
-        and p != q
-        and min(p, q) > 1
-        and bool(p & q & e & 1)
-        and numbers.d * e % (p - 1) == 1
-        and numbers.d * e % (q - 1) == 1
-        and numbers.dmp1 == numbers.d % (p - 1)
-        and numbers.dmq1 == numbers.d % (q - 1)
-        and numbers.iqmp * q % p == 1
-    )
-    if not is_right:
-        raise BadRequest("error importing key: the numbers of the RSA key do not belong together")
 
 
 # --- paths
