@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from structlog.testing import capture_logs
 from support.node import running_node
+from support.pki import HIERARCHIES, create_issuer
 from support.server import START_SECONDS_MAX, free_port, running_production
 
 from strongroom_node.config.listener import ListenerConfig
@@ -119,6 +120,25 @@ async def test_a_file_that_was_deleted_or_damaged_is_made_anew(core, config, tmp
     assert b"KEY-----\n-----BEGIN CERTIFICATE" in file.read_bytes()
     damage()
     assert (await renewed(core, config)).issuer.rfc4514_string() == "CN=Root"
+
+
+@pytest.mark.parametrize("hierarchy", HIERARCHIES)
+async def test_the_listener_gets_the_chain_of_any_kind_of_issuer(config, tmp_path, hierarchy):
+    (tmp_path / "data").mkdir()
+    async with running_node() as node:
+
+        async def write(path, fields):
+            return (await node.ask("update", f"pki/{path}", **fields)).data
+
+        await node.ask("update", "sys/mounts/pki", type="pki")
+        issuer = x509.load_pem_x509_certificate((await create_issuer(write, hierarchy)).encode())
+        await write("roles/node", {"allow_any_name": True, "key_type": "ec", "ttl": "24h"})
+        await node.policy("listener", 'path "pki/sign/node" { capabilities = ["update"] }')
+        await renewed(node.core, config)
+        chain = x509.load_pem_x509_certificates((tmp_path / "data" / "listener.pem").read_bytes())
+        assert not is_due(chain[0], config.tls_pki_names, node.core.now())
+    chain[0].verify_directly_issued_by(issuer)
+    assert chain[1:] == ([] if hierarchy == "root" else [issuer]), "clients have the root already"
 
 
 async def test_one_that_cannot_be_renewed_leaves_the_others_theirs(core, config, tmp_path):

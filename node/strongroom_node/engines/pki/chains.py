@@ -1,4 +1,4 @@
-"""Who signed whom: the way from an issuer to a root. Pure."""
+"""Build the chain from each issuer to its root. Pure."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -8,6 +8,9 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 CHAIN_LENGTH_MAX: Final = 16
 """Longer chains are taken by no verifier that we know of."""
+
+Verified = dict[tuple[str, str], bool]
+"""Results of signature checks, by the ids of the child and of the possible parent."""
 
 
 def is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
@@ -21,25 +24,43 @@ def is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
     return True
 
 
-def find_chains(issuers: Mapping[str, x509.Certificate]) -> dict[str, tuple[str, ...]]:
-    """For each issuer the ids from it up to the farthest one that is known.
+def find_chains(
+    issuers: Mapping[str, x509.Certificate],
+    previous: Mapping[str, tuple[str, ...]] | None = None,
+    verified: Verified | None = None,
+) -> dict[str, tuple[str, ...]]:
+    """Return for each issuer the ids from the issuer itself up to its most distant ancestor.
 
-    Of several parents, as a root has that is cross-signed, the one is taken that signed itself, then the one that ends
-    last.
+    A cross-signed CA gives its children several possible parents: a self-signed one is preferred, then the one that
+    expires last. `previous` has the chains from before issuers were added or removed. They record which signatures
+    were verified, so an issuer whose parent is still there is only verified against the new issuers.
+    `verified` is a cache that this function reads and fills.
     """
-    ranked = sorted(issuers, key=lambda name: (issuers[name].subject == issuers[name].issuer, _end(issuers[name])))
-    parents = {
-        name: next(
-            (other for other in reversed(ranked) if other != name and is_signed_by(certificate, issuers[other])), None
-        )
-        for name, certificate in issuers.items()
-        if certificate.issuer != certificate.subject
-    }
+    previous = previous or {}
+    results = {} if verified is None else verified
+
+    def verify(child: str, parent: str) -> bool:
+        if (child, parent) not in results:
+            results[child, parent] = is_signed_by(issuers[child], issuers[parent])
+        return results[child, parent]
+
+    by_subject: dict[x509.Name, list[str]] = {}
+    for name in sorted(issuers, key=lambda name: _rank(issuers[name]))[::-1]:
+        by_subject.setdefault(issuers[name].subject, []).append(name)
+    parents: dict[str, str | None] = {}
+    for name, certificate in issuers.items():
+        if certificate.issuer == certificate.subject:
+            continue
+        parent = next(iter(previous.get(name, ())[1:]), None)
+        candidates = by_subject.get(certificate.issuer, [])
+        if name in previous and (parent is None or parent in issuers):
+            candidates = [other for other in candidates if other == parent or other not in previous]
+        parents[name] = next((other for other in candidates if other == parent or verify(name, other)), None)
     return {name: _climb(name, parents) for name in issuers}
 
 
-def _end(certificate: x509.Certificate) -> float:
-    return certificate.not_valid_after_utc.timestamp()
+def _rank(certificate: x509.Certificate) -> tuple[bool, float]:
+    return certificate.subject == certificate.issuer, certificate.not_valid_after_utc.timestamp()
 
 
 def _climb(name: str, parents: Mapping[str, str | None]) -> tuple[str, ...]:

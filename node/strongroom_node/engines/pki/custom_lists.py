@@ -10,9 +10,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongroom_node.engines.pki.crls import LABEL
-from strongroom_node.engines.pki.engine import PKIEngine
+from strongroom_node.engines.pki.engine import CRL_SIGNING, PKIEngine
 from strongroom_node.engines.pki.lifetimes import Refused, read_moment, shown_moment
-from strongroom_node.engines.pki.publishing import CRL_SIGNING, Lister, lister_of
+from strongroom_node.engines.pki.publishing import Lister, lister_of
 from strongroom_node.engines.pki.serials import read_serial, serial_text
 from strongroom_node.engines.pki.signing import moment, signing_options
 from strongroom_node.sdk.certificates import UNREADABLE, pem, pem_blocks

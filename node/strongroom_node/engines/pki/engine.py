@@ -42,6 +42,7 @@ ISSUERS_MAX: Final = 256
 """Issuers of a mount, and keys: chains are looked for among all of them."""
 
 ISSUING: Final = "issuing-certificates"
+CRL_SIGNING: Final = "crl-signing"
 _NO_DIRECTORY: Final = Directory()
 _NO_ADDRESSES: Final = Addresses()
 _NO_CLUSTER: Final = Cluster()
@@ -93,16 +94,25 @@ class OpenIssuer:
     @cached_property
     def authority(self) -> str:
         """What revocations belong to: the name with its key, however many certificates it has had."""
-        public = self.certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-        return hashlib.sha256(self.certificate.subject.public_bytes() + public).hexdigest()[:16]
+        return hashlib.sha256(self.certificate.subject.public_bytes() + self.public).hexdigest()[:16]
+
+    @cached_property
+    def public(self) -> bytes:
+        """The public key as SubjectPublicKeyInfo."""
+        return self.certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
     def hashes(self, algorithm: HashAlgorithm) -> tuple[bytes, bytes]:
-        """Hashes of the name and of the key, by which OCSP names an issuer. Raises ValueError for an odd algorithm."""
-        found = self._hashes.get(algorithm.name)
-        if found is None:
-            asked = ocsp.OCSPRequestBuilder().add_certificate(self.certificate, self.certificate, algorithm).build()
-            found = self._hashes[algorithm.name] = asked.issuer_name_hash, asked.issuer_key_hash
-        return found
+        """Hash the subject and the public key, by which an OCSP request identifies this issuer (RFC 6960, 4.1.1).
+
+        Raises ValueError for an algorithm that OCSP does not use.
+        """
+        digests = self._hashes.get(algorithm.name)
+        if digests is None:
+            # The library hashes the *issuer* name of its first argument, so only the key hash is usable.
+            request = ocsp.OCSPRequestBuilder().add_certificate(self.certificate, self.certificate, algorithm).build()
+            name_hash = hashlib.new(algorithm.name, self.certificate.subject.public_bytes(), usedforsecurity=False)
+            digests = self._hashes[algorithm.name] = name_hash.digest(), request.issuer_key_hash
+        return digests
 
     @cached_property
     def subtrees(self) -> Subtrees:

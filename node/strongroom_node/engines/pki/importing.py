@@ -10,17 +10,24 @@ from strongroom_node.engines.pki.asking import pem_text
 from strongroom_node.engines.pki.engine import PKIEngine, open_issuer
 from strongroom_node.engines.pki.keypair import Private
 from strongroom_node.engines.pki.publishing import publish_missing
-from strongroom_node.engines.pki.registering import add_issuer, add_key
+from strongroom_node.engines.pki.registering import (
+    add_issuers,
+    add_keys,
+    crl_sign_warnings,
+    verify_signatures,
+)
 from strongroom_node.sdk.certificates import UNREADABLE, Block, is_authority, pem, pem_blocks, readable
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.keys import load_subject_key
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_storage.crypto.entropy import random_uuid
 
 BUNDLE_BYTES_MAX: Final = 1 << 20
 PARTS_MAX: Final = 64
-"""Certificates and keys of one bundle; reading an RSA key takes 100 ms."""
+"""Certificates and keys of one bundle; validating a key takes one signature, up to 40 ms in a thread."""
 
 _CERTIFICATE_LABELS: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
 _IMPORTED: Final = "data for import"
@@ -52,7 +59,7 @@ def _is_certificate(block: Block) -> bool:
 def _read_authority(number: int, block: Block) -> x509.Certificate:
     try:
         certificate = readable(x509.load_der_x509_certificate(block.der))
-        keypair.kind_of(certificate.public_key())
+        keypair.kind_of(load_subject_key(certificate))
     except UNREADABLE as error:
         raise BadRequest(f"Error parsing issuer {number}: {str(error)[:200]}") from None
     if not is_authority(certificate):
@@ -78,18 +85,15 @@ async def set_signed(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def _bring(engine: PKIEngine, text: str, *, with_keys: bool) -> Response:
-    certificates, privates = await engine.system.run_blocking(read_bundle, text)
+    engine.require_active()
+    certificates, privates = await engine.system.run_long(read_bundle, text)
     if privates and not with_keys:
         raise BadRequest("private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle")
+    added = {random_uuid(): certificate for certificate in certificates}
+    verified = await verify_signatures(engine, added)
     with engine.view.transaction() as tx:
-        keys: dict[str, bool] = {}
-        issuers: dict[str, bool] = {}
-        for private in privates:
-            name, is_new = add_key(tx, private)
-            keys.setdefault(name, is_new)
-        for certificate in certificates:
-            name, is_new = add_issuer(tx, certificate)
-            issuers.setdefault(name, is_new)
+        keys = add_keys(tx, privates)
+        issuers = add_issuers(tx, added, verified)
         mapping = {name: open_issuer(tx, name).stored.key for name in issuers}
     await tx.commit()
     await publish_missing(engine)
@@ -102,6 +106,7 @@ async def _bring(engine: PKIEngine, text: str, *, with_keys: bool) -> Response:
             "mapping": mapping,
         }
     )
+    response.warnings += crl_sign_warnings(engine, {*keys, *mapping.values()})
     if engine.mount_addresses().is_empty:
         response.warn(MISSING)
     return response

@@ -10,12 +10,12 @@ from strongroom_node.engines.pki.addresses import LISTS, changed
 from strongroom_node.engines.pki.answers import chain_of
 from strongroom_node.engines.pki.chains import CHAIN_LENGTH_MAX
 from strongroom_node.engines.pki.engine import (
+    CRL_SIGNING,
     ISSUER_DIRECTORY,
     ISSUERS,
     ISSUING,
     KEY_DIRECTORY,
     KEYS,
-    OpenIssuer,
     PKIEngine,
     directory,
     find_issuer,
@@ -24,7 +24,16 @@ from strongroom_node.engines.pki.engine import (
 from strongroom_node.engines.pki.lifetimes import LEAF_BEHAVIORS, shown_moment
 from strongroom_node.engines.pki.lists import ALGORITHMS
 from strongroom_node.engines.pki.records import USAGES, Addresses, Directory, Issuer
-from strongroom_node.engines.pki.registering import drop_name, find_chains_anew, put_issuer, put_name
+from strongroom_node.engines.pki.registering import (
+    NO_CRL_SIGN,
+    default_usage,
+    drop_name,
+    has_crl_sign,
+    put_issuer,
+    put_name,
+    update_chains,
+    verify_signatures,
+)
 from strongroom_node.engines.pki.serials import serial_text
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, StringList, Text
@@ -34,11 +43,13 @@ from strongroom_node.sdk.response import Response, done_with_warning, listing
 from strongroom_storage.transaction import Transaction
 
 
-def _shown(engine: PKIEngine, name: str, issuer: OpenIssuer, known: Directory) -> dict[str, Any]:
+def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
+    """Return an issuer with its settings, as Vault's responses have it."""
+    issuer = engine.issuer(name)
     stored = issuer.stored
     data: dict[str, Any] = {
         "issuer_id": name,
-        "issuer_name": known.names.get(name, ""),
+        "issuer_name": engine.issuers().names.get(name, ""),
         "key_id": stored.key,
         "certificate": issuer.text + "\n",
         "ca_chain": [text + "\n" for text in chain_of(engine, issuer)],
@@ -47,6 +58,7 @@ def _shown(engine: PKIEngine, name: str, issuer: OpenIssuer, known: Directory) -
         "revocation_signature_algorithm": stored.revocation_signature_algorithm,
         "usage": ",".join(sorted(stored.usage)),
         "revoked": bool(stored.revoked),
+        "enable_aia_url_templating": False,
         **{field: [] for field in LISTS},
     }
     if stored.addresses is not None:
@@ -60,7 +72,7 @@ def _shown(engine: PKIEngine, name: str, issuer: OpenIssuer, known: Directory) -
 async def read(engine: PKIEngine, request: Request) -> Response | None:
     """An issuer with its settings."""
     name = engine.find_issuer(request.fields["issuer_ref"])
-    return Response(data=_shown(engine, name, engine.issuer(name), engine.issuers()))
+    return Response(data=describe_issuer(engine, name))
 
 
 async def write(engine: PKIEngine, request: Request) -> Response | None:
@@ -69,26 +81,34 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         known = directory(tx, ISSUER_DIRECTORY)
         name = find_issuer(known, request.fields["issuer_ref"])
-        before = open_issuer(tx, name).stored
-        after = _changed(before, request, known) if is_patch else _changed(_plain(before), request, known)
+        issuer = open_issuer(tx, name)
+        usage = default_usage(issuer.certificate)
+        after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, usage), request, usage)
+        if request.has("manual_chain"):
+            chain = _resolve_manual_chain(request.fields["manual_chain"], known, name)
+            after = msgspec.structs.replace(after, manual_chain=chain)
         if after.revoked and ISSUING in after.usage:
             raise BadRequest(
                 "This issuer was revoked; unable to modify its usage to include certificate signing again. Name its "
                 "`usage` without issuing-certificates."
             )
         if request.has("issuer_name") or not is_patch:
-            known = put_name(tx, ISSUER_DIRECTORY, name, request.get("issuer_name", ""))
+            put_name(tx, ISSUER_DIRECTORY, name, request.get("issuer_name", ""))
         put_issuer(tx, name, after)
     await tx.commit()
-    return Response(data=_shown(engine, name, engine.issuer(name), known))
+    response = Response(data=describe_issuer(engine, name))
+    if CRL_SIGNING in after.usage and not has_crl_sign(issuer.certificate):
+        response.warn(NO_CRL_SIGN.format(name))
+    return response
 
 
-def _plain(issuer: Issuer) -> Issuer:
-    """An issuer with the usual settings."""
-    return Issuer(certificate=issuer.certificate, key=issuer.key, chain=issuer.chain, revoked=issuer.revoked)
+def _reset_settings(issuer: Issuer, usage: tuple[str, ...]) -> Issuer:
+    return Issuer(
+        certificate=issuer.certificate, key=issuer.key, chain=issuer.chain, usage=usage, revoked=issuer.revoked
+    )
 
 
-def _changed(issuer: Issuer, request: Request, known: Directory) -> Issuer:
+def _apply_request(issuer: Issuer, request: Request, usage: tuple[str, ...]) -> Issuer:
     given: dict[str, Any] = {}
     if request.has("leaf_not_after_behavior"):
         given["leaf_not_after_behavior"] = behavior = request.fields["leaf_not_after_behavior"]
@@ -98,28 +118,30 @@ def _changed(issuer: Issuer, request: Request, known: Directory) -> Issuer:
                 "`permit`."
             )
     if request.has("usage"):
-        given["usage"] = _usage(request.fields["usage"])
+        given["usage"] = _parse_usage(request.fields["usage"]) or usage
     if request.has("revocation_signature_algorithm"):
         given["revocation_signature_algorithm"] = algorithm = request.fields["revocation_signature_algorithm"]
         if algorithm and algorithm not in ALGORITHMS:
             raise BadRequest(f"Unknown signature algorithm value; known are {', '.join(ALGORITHMS)}")
-    if request.has("manual_chain"):
-        given["manual_chain"] = _manual_chain(request.fields["manual_chain"], known)
     if any(request.has(field) for field in (*LISTS, "enable_aia_url_templating")):
         addresses = changed(issuer.addresses or Addresses(), request, "enable_aia_url_templating")
         given["addresses"] = None if addresses == Addresses() else addresses
     return msgspec.structs.replace(issuer, **given)
 
 
-def _usage(names: list[str]) -> tuple[str, ...]:
-    usage = tuple(dict.fromkeys(names)) or USAGES
+def _parse_usage(names: list[str]) -> tuple[str, ...]:
+    usage = tuple(dict.fromkeys(names))
     if strange := [name for name in usage if name not in USAGES]:
         raise BadRequest(f"Unable to parse specified usages: unknown name for usage: {strange[0][:64]}")
     return usage
 
 
-def _manual_chain(references: list[str], known: Directory) -> tuple[str, ...]:
-    chain = tuple(find_issuer(known, reference) for reference in references)
+def _resolve_manual_chain(references: list[str], known: Directory, own_id: str) -> tuple[str, ...]:
+    """Return the ids of a manual chain. `self` is the issuer being changed, unless an issuer has that name."""
+    chain = tuple(
+        (known.find(reference) or own_id) if reference == "self" else find_issuer(known, reference)
+        for reference in references
+    )
     if len(chain) > CHAIN_LENGTH_MAX or len(set(chain)) != len(chain):
         raise BadRequest(f"manual_chain has at most {CHAIN_LENGTH_MAX} issuers, each once")
     return chain
@@ -128,12 +150,14 @@ def _manual_chain(references: list[str], known: Directory) -> tuple[str, ...]:
 async def delete(engine: PKIEngine, request: Request) -> Response | None:
     """Remove an issuer. Its key and what it has issued stay."""
     reference = request.fields["issuer_ref"]
-    if engine.issuers().find(reference) is None:
+    name = engine.issuers().find(reference)
+    if name is None:
         return None
+    verified = await verify_signatures(engine, {}, [name])
     with engine.view.transaction() as tx:
         name = find_issuer(directory(tx, ISSUER_DIRECTORY), reference)
         was_default = remove_issuer(tx, name)
-        find_chains_anew(tx)
+        update_chains(tx, verified)
     await tx.commit()
     if was_default:
         return done_with_warning(
@@ -228,7 +252,7 @@ _FIELDS: Final[dict[str, Field]] = {
         choices=LEAF_BEHAVIORS,
     ),
     "usage": StringList("What the issuer may be used for: read-only, issuing-certificates, crl-signing, ocsp-signing."),
-    "manual_chain": StringList("The issuers that answers show above this one, itself first; found by itself if empty."),
+    "manual_chain": StringList("The chain in responses: `self`, then ids or names. Built automatically if empty."),
     "revocation_signature_algorithm": Text("How lists are signed; as the key wants it if empty."),
     "enable_aia_url_templating": Bool("Whether `{{issuer_id}}` and its like in addresses are filled in."),
     **ADDRESS_FIELDS,

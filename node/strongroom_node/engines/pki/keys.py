@@ -18,7 +18,14 @@ from strongroom_node.engines.pki.engine import (
     open_issuer,
 )
 from strongroom_node.engines.pki.publishing import publish_missing
-from strongroom_node.engines.pki.registering import add_key, check_name, drop_name, put_issuer, put_name
+from strongroom_node.engines.pki.registering import (
+    add_key,
+    check_name,
+    crl_sign_warnings,
+    drop_name,
+    put_issuer,
+    put_name,
+)
 from strongroom_node.sdk.certificates import pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Int, Text
@@ -88,6 +95,7 @@ async def bring(engine: PKIEngine, request: Request) -> Response | None:
     await tx.commit()
     await publish_missing(engine)
     response = Response(data={"key_id": added, "key_name": name, "key_type": keypair.kind_of(private).type})
+    response.warnings += crl_sign_warnings(engine, {added})
     if not is_new:
         response.warn("Key already imported, use key/ endpoint to update name.")
     return response

@@ -24,6 +24,8 @@ TYPE: Final = "application/ocsp-response"
 QUESTION_TYPE: Final = "application/ocsp-request"
 REQUEST_BYTES_MAX: Final = 2 << 10
 """Of a question about one certificate, which has 80 bytes, or 120 with a nonce."""
+NONCE_BYTES_MAX: Final = 128
+"""RFC 9654, section 2.1. The CA key signs the nonce, and chosen-prefix collisions need room for chosen bytes."""
 KEPT_MAX: Final = 5_000
 """Answers that are kept: 2 MB. All are dropped when there are more."""
 
@@ -77,7 +79,7 @@ async def _answer(engine: PKIEngine, raw: bytes) -> Response:
         return _refused(ocsp.OCSPResponseStatus.UNAUTHORIZED)
     try:
         asked = ocsp.load_der_ocsp_request(raw if len(raw) <= REQUEST_BYTES_MAX else b"")
-        nonce = next((each.value for each in asked.extensions if isinstance(each.value, x509.OCSPNonce)), None)
+        nonce = _read_nonce(asked)
         issuer = _issuer_of(engine, asked)
     except (*UNREADABLE, NotImplementedError):
         return _refused(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
@@ -99,6 +101,14 @@ async def _answer(engine: PKIEngine, raw: bytes) -> Response:
             engine.answers.clear()
         engine.answers[raw] = Kept(now + expiry // 2, issuer, known, config.ocsp_expiry, answer)
     return Response(raw=Answer(200, answer, TYPE))
+
+
+def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
+    """Return the request's nonce, if any. Raises ValueError if it is empty or too long."""
+    nonce = next((each.value for each in request.extensions if isinstance(each.value, x509.OCSPNonce)), None)
+    if nonce is not None and not 0 < len(nonce.nonce) <= NONCE_BYTES_MAX:
+        raise ValueError(f"a nonce has 1 to {NONCE_BYTES_MAX} bytes")
+    return nonce
 
 
 def _issuer_of(engine: PKIEngine, asked: ocsp.OCSPRequest) -> OpenIssuer | None:

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.engine import OpenIssuer, PKIEngine
+from strongroom_node.engines.pki.engine import CRL_SIGNING, OpenIssuer, PKIEngine
 from strongroom_node.engines.pki.lists import ALGORITHMS, Signing, make_frame, opening, whole_list, whole_opening
 from strongroom_node.engines.pki.records import Delta, ListConfig, ListHead
 from strongroom_node.engines.pki.signing import Signer, SigningWay
@@ -20,8 +20,6 @@ from strongroom_storage.transaction import Transaction
 
 LISTS: Final = "list/"
 REVOKED: Final = "revoked/"
-CRL_SIGNING: Final = "crl-signing"
-"""What an issuer must be used for, to sign lists."""
 WEEK_SECONDS: Final = 7 * 24 * 3600
 PART_BYTES_MAX: Final = 64 << 10
 """Of a part that may still grow: a revocation writes one anew."""
@@ -259,6 +257,7 @@ async def keep_current(engine: PKIEngine) -> None:
     grace = parse_duration(config.auto_rebuild_grace_period)
     expiry = parse_duration(config.expiry)
     for authority in authorities(engine):
+        await asyncio.sleep(0)  # each CA looks at all issuers
         if find_lister(engine, authority) is None:
             continue
         head, delta = head_of(engine, authority), delta_of(engine, authority)

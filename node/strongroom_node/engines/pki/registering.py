@@ -1,31 +1,41 @@
-"""Keys and issuers as transactions add and remove them, with names, defaults and chains kept right."""
+"""Add and remove keys and issuers in a transaction, and keep their names, defaults and chains consistent."""
 
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
 from cryptography import x509
+from cryptography.x509.oid import PublicKeyAlgorithmOID
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.chains import find_chains
+from strongroom_node.engines.pki.chains import Verified, find_chains
 from strongroom_node.engines.pki.engine import (
+    CRL_SIGNING,
     ISSUER_DIRECTORY,
     ISSUERS,
     ISSUERS_MAX,
     KEY_DIRECTORY,
     KEYS,
+    OpenIssuer,
     OpenKey,
+    PKIEngine,
     directory,
     open_issuer,
 )
-from strongroom_node.engines.pki.keypair import Private, private_der, public_der
-from strongroom_node.engines.pki.records import Directory, Issuer, Key
+from strongroom_node.engines.pki.keypair import PSS_ONLY, Private, private_der, public_der
+from strongroom_node.engines.pki.records import USAGES, Directory, Issuer, Key
 from strongroom_node.sdk.certificates import der_of
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names import is_name
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 _WHAT: Final = {KEY_DIRECTORY: "key", ISSUER_DIRECTORY: "issuer"}
+NO_CRL_SIGN: Final = (
+    "The certificate of issuer {} lacks the key usage cRLSign, so clients reject any CRL that it signs. Use OCSP to "
+    "publish its revocations, or have the certificate reissued with cRLSign."
+)
 
 
 def check_name(known: Directory, path: str, name: str, own: str = "") -> str:
@@ -42,14 +52,19 @@ def check_name(known: Directory, path: str, name: str, own: str = "") -> str:
     return name
 
 
-def put_name(tx: Transaction, path: str, found: str, name: str, *, as_default: bool = False) -> Directory:
-    """Add a key or an issuer to its directory, or give it another name."""
+def put_name(tx: Transaction, path: str, entry_id: str, name: str) -> Directory:
+    """Rename a key or an issuer, and return the new directory."""
+    return _put_names(tx, path, {entry_id: name})
+
+
+def _put_names(tx: Transaction, path: str, names: Mapping[str, str]) -> Directory:
+    """Add entries to a directory, or rename them. The first becomes the default if there is none."""
     known = directory(tx, path)
-    if found not in known.names and len(known.names) >= ISSUERS_MAX:
+    if len(known.names.keys() | names.keys()) > ISSUERS_MAX:
         raise BadRequest(f"a mount has at most {ISSUERS_MAX} {_WHAT[path]}s")
-    check_name(known, path, name, found)
-    default = found if as_default or not known.default else known.default
-    known = msgspec.structs.replace(known, names={**known.names, found: name}, default=default)
+    for entry_id, name in names.items():
+        check_name(known, path, name, entry_id)
+    known = msgspec.structs.replace(known, names={**known.names, **names}, default=known.default or next(iter(names)))
     tx.put(path, records.encode(known))
     return known
 
@@ -65,50 +80,164 @@ def drop_name(tx: Transaction, path: str, found: str) -> bool:
 
 
 def add_key(tx: Transaction, private: Private, name: str = "") -> tuple[str, bool]:
-    """Store a key; its id, and whether it is new. Issuers that lacked it have it from then on."""
-    public = public_der(private.public_key())
-    for found in directory(tx, KEY_DIRECTORY).names:
-        if (known := tx.get_checked(KEYS + found, OpenKey)) is not None and known.stored.public == public:
-            return found, False
-    added = random_uuid()
-    tx.put(KEYS + added, records.encode(Key(private=private_der(private), public=public)))
-    put_name(tx, KEY_DIRECTORY, added, name)
-    for found in directory(tx, ISSUER_DIRECTORY).names:
-        issuer = open_issuer(tx, found)
-        if not issuer.stored.key and _public_of(issuer.certificate) == public:
-            put_issuer(tx, found, msgspec.structs.replace(issuer.stored, key=added))
-    return added, True
+    """Store one key, and return its id and whether it is new."""
+    (result,) = add_keys(tx, [private], name).items()
+    return result
+
+
+def add_keys(tx: Transaction, privates: Sequence[Private], name: str = "") -> dict[str, bool]:
+    """Store keys and link them to the issuers that lack them. Return for each key's id whether it is new."""
+    key_ids, is_new = _index_keys(tx), dict[str, bool]()
+    for private in privates:
+        public = public_der(private.public_key())
+        if public not in key_ids:
+            key_ids[public] = key_id = random_uuid()
+            tx.put(KEYS + key_id, records.encode(Key(private=private_der(private), public=public)))
+            is_new[key_id] = True
+        is_new.setdefault(key_ids[public], False)
+    if not any(is_new.values()):
+        return is_new
+    _put_names(tx, KEY_DIRECTORY, {key_id: name for key_id in is_new if is_new[key_id]})
+    linked = []
+    for issuer_id, issuer in _open_issuers(tx).items():
+        if not issuer.stored.key and issuer.public in key_ids:
+            _check_can_sign(issuer.certificate)
+            put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, key=key_ids[issuer.public]))
+            linked.append(issuer_id)
+    _update_default(tx, linked, are_new=False)
+    return is_new
+
+
+def _index_keys(tx: Transaction) -> dict[bytes, str]:
+    """Map each public key to its id."""
+    keys = ((key_id, tx.get_checked(KEYS + key_id, OpenKey)) for key_id in directory(tx, KEY_DIRECTORY).names)
+    return {key.stored.public: key_id for key_id, key in keys if key is not None}
+
+
+def _open_issuers(store: StorageView | Transaction) -> dict[str, OpenIssuer]:
+    return {issuer_id: open_issuer(store, issuer_id) for issuer_id in directory(store, ISSUER_DIRECTORY).names}
+
+
+def _check_can_sign(certificate: x509.Certificate) -> None:
+    """Reject a CA whose signatures clients would not verify. Without its key it may still be part of a chain."""
+    if certificate.public_key_algorithm_oid == PublicKeyAlgorithmOID.RSASSA_PSS:
+        raise BadRequest(f"unable to use the issuer {certificate.subject.rfc4514_string()[:200]}: {PSS_ONLY}")
+
+
+def _update_default(tx: Transaction, signing: Sequence[str], *, are_new: bool) -> None:
+    """Choose the default issuer after the issuers in `signing` were added with a key, or received one.
+
+    A default without a key cannot sign, so it is replaced. This makes the order within a bundle irrelevant.
+    """
+    known = directory(tx, ISSUER_DIRECTORY)
+    if signing and are_new and known.follows_latest:
+        default = signing[-1]
+    elif signing and not (known.default and open_issuer(tx, known.default).stored.key):
+        default = signing[0]
+    else:
+        return
+    tx.put(ISSUER_DIRECTORY, records.encode(msgspec.structs.replace(known, default=default)))
 
 
 def add_issuer(tx: Transaction, certificate: x509.Certificate, name: str = "", algorithm: str = "") -> tuple[str, bool]:
-    """Store an issuer; its id, and whether it is new. Chains of all are found anew."""
-    der = der_of(certificate)
-    known = directory(tx, ISSUER_DIRECTORY)
-    for found in known.names:
-        if open_issuer(tx, found).stored.certificate == der:
-            return found, False
-    added, public = random_uuid(), _public_of(certificate)
-    keys = ((key, tx.get_checked(KEYS + key, OpenKey)) for key in directory(tx, KEY_DIRECTORY).names)
-    key = next((name for name, opened in keys if opened is not None and opened.stored.public == public), "")
-    put_issuer(tx, added, Issuer(certificate=der, key=key, revocation_signature_algorithm=algorithm))
-    put_name(tx, ISSUER_DIRECTORY, added, name, as_default=known.follows_latest and bool(key))
-    find_chains_anew(tx)
-    return added, True
+    """Store one issuer, and return its id and whether it is new."""
+    (result,) = add_issuers(tx, {random_uuid(): certificate}, {}, name, algorithm).items()
+    return result
 
 
-def find_chains_anew(tx: Transaction) -> None:
-    """Look for the chain of each issuer. To be called when one has come or gone."""
-    issuers = {name: open_issuer(tx, name) for name in directory(tx, ISSUER_DIRECTORY).names}
-    for name, chain in find_chains({name: issuer.certificate for name, issuer in issuers.items()}).items():
-        stored = issuers[name].stored
+def add_issuers(
+    tx: Transaction,
+    certificates: Mapping[str, x509.Certificate],
+    verified: Verified,
+    name: str = "",
+    algorithm: str = "",
+) -> dict[str, bool]:
+    """Store certificates as issuers and update all chains once. Return for each issuer's id whether it is new.
+
+    `certificates` are keyed by the id that each gets if it is new. `verified` comes from `verify_signatures`.
+    """
+    is_new, key_ids, signing = _match_existing(_open_issuers(tx), certificates), _index_keys(tx), []
+    added = [issuer_id for issuer_id in is_new if is_new[issuer_id]]
+    if not added:
+        return is_new
+    _put_names(tx, ISSUER_DIRECTORY, dict.fromkeys(added, name))
+    for issuer_id in added:
+        certificate = certificates[issuer_id]
+        key = key_ids.get(public_der(certificate.public_key()), "")  # type: ignore[arg-type]  # its type was checked
+        if key:
+            _check_can_sign(certificate)
+            signing.append(issuer_id)
+        issuer = Issuer(
+            certificate=der_of(certificate),
+            key=key,
+            usage=default_usage(certificate),
+            revocation_signature_algorithm=algorithm,
+        )
+        put_issuer(tx, issuer_id, issuer)
+    _update_default(tx, signing, are_new=True)
+    update_chains(tx, verified)
+    return is_new
+
+
+def _match_existing(issuers: Mapping[str, OpenIssuer], certificates: Mapping[str, x509.Certificate]) -> dict[str, bool]:
+    """Return the id under which each distinct certificate is or will be stored, and whether it is new."""
+    ids = {issuer.stored.certificate: issuer_id for issuer_id, issuer in issuers.items()}
+    matched = [ids.setdefault(der_of(certificate), new_id) for new_id, certificate in certificates.items()]
+    return {issuer_id: issuer_id not in issuers for issuer_id in matched}
+
+
+def default_usage(certificate: x509.Certificate) -> tuple[str, ...]:
+    """Return all usages that a CA certificate permits."""
+    return USAGES if has_crl_sign(certificate) else tuple(usage for usage in USAGES if usage != CRL_SIGNING)
+
+
+def has_crl_sign(certificate: x509.Certificate) -> bool:
+    """Tell whether clients accept CRLs from a CA: its key usage has cRLSign, or is absent (RFC 5280, 6.3.3)."""
+    try:
+        return certificate.extensions.get_extension_for_class(x509.KeyUsage).value.crl_sign
+    except x509.ExtensionNotFound:
+        return True
+
+
+def crl_sign_warnings(engine: PKIEngine, key_ids: Collection[str]) -> list[str]:
+    """Return a warning for each issuer that has one of these keys and cannot sign valid CRLs."""
+    return [
+        NO_CRL_SIGN.format(issuer_id)
+        for issuer_id, issuer in _open_issuers(engine.view).items()
+        if issuer.stored.key and issuer.stored.key in key_ids and not has_crl_sign(issuer.certificate)
+    ]
+
+
+async def verify_signatures(
+    engine: PKIEngine, added: Mapping[str, x509.Certificate], removed: Collection[str] = ()
+) -> Verified:
+    """Verify in a thread the signatures that `update_chains` will need after issuers are added or removed.
+
+    If another request changes the issuers in the meantime, `update_chains` verifies the few missing ones itself.
+    """
+    issuers = {key: issuer for key, issuer in _open_issuers(engine.view).items() if key not in removed}
+    certificates = {issuer_id: issuer.certificate for issuer_id, issuer in issuers.items()}
+    certificates |= {key: added[key] for key, is_new in _match_existing(issuers, added).items() if is_new}
+    verified: Verified = {}
+    await engine.system.run_long(find_chains, certificates, _stored_chains(issuers), verified)
+    return verified
+
+
+def update_chains(tx: Transaction, verified: Verified) -> None:
+    """Update the chains of all issuers after some were added or removed."""
+    issuers = _open_issuers(tx)
+    certificates = {issuer_id: issuer.certificate for issuer_id, issuer in issuers.items()}
+    for issuer_id, chain in find_chains(certificates, _stored_chains(issuers), verified).items():
+        stored = issuers[issuer_id].stored
         if stored.chain != chain:
-            put_issuer(tx, name, msgspec.structs.replace(stored, chain=chain))
+            put_issuer(tx, issuer_id, msgspec.structs.replace(stored, chain=chain))
+
+
+def _stored_chains(issuers: Mapping[str, OpenIssuer]) -> dict[str, tuple[str, ...]]:
+    """Return the chains by id. An issuer that is being added has none yet."""
+    return {issuer_id: issuer.stored.chain for issuer_id, issuer in issuers.items() if issuer.stored.chain}
 
 
 def put_issuer(tx: Transaction, name: str, issuer: Issuer) -> None:
     """Write an issuer's record."""
     tx.put(ISSUERS + name, records.encode(issuer))
-
-
-def _public_of(certificate: x509.Certificate) -> bytes:
-    return public_der(certificate.public_key())  # type: ignore[arg-type]

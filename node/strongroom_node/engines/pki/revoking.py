@@ -19,18 +19,19 @@ from strongroom_node.engines.pki.engine import (
     open_issuer,
 )
 from strongroom_node.engines.pki.inventory import entries_of, names_of, put_certificate
-from strongroom_node.engines.pki.keypair import public_der
+from strongroom_node.engines.pki.issuers import describe_issuer
 from strongroom_node.engines.pki.lifetimes import shown_moment
 from strongroom_node.engines.pki.lists import entry
 from strongroom_node.engines.pki.publishing import REVOKED, find_lister, new_key, publish_with, put_new
 from strongroom_node.engines.pki.records import Revoked
-from strongroom_node.engines.pki.registering import put_issuer
+from strongroom_node.engines.pki.registering import NO_CRL_SIGN, has_crl_sign, put_issuer
 from strongroom_node.engines.pki.serials import read_serial, serial_key, serial_text
 from strongroom_node.engines.pki.signing import issued
 from strongroom_node.sdk.certificates import UNREADABLE, pem_blocks, readable
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.keys import load_subject_key
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -52,13 +53,13 @@ _NO_LIST: Final = (
 
 async def revoke(engine: PKIEngine, request: Request) -> Response | None:
     """Take a certificate back: by its serial number, or one that was not stored by itself."""
-    certificate, issuer = _named(engine, request)
+    certificate, issuer = await _find_certificate(engine, request)
     return await revoke_certificate(engine, certificate, issuer)
 
 
 async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | None:
-    """The same for whoever has the certificate's private key."""
-    certificate, issuer = _named(engine, request)
+    """Revoke a certificate for a caller who proves possession of its private key."""
+    certificate, issuer = await _find_certificate(engine, request)
     try:
         blocks = [
             block for block in pem_blocks(request.get("private_key", "")) if block.label in keypair.PRIVATE_LABELS
@@ -67,15 +68,20 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
         blocks = []
     if len(blocks) != 1:
         raise BadRequest("Must have private key to revoke via the /revoke-with-key path.")
-    private = await engine.system.run_blocking(keypair.read_private, blocks[0])
-    public: Any = certificate.public_key()
-    if public_der(private.public_key()) != public_der(public):
+    private = keypair.parse_private(blocks[0])
+    try:
+        is_same_key = private.public_key() == load_subject_key(certificate)
+    except UNREADABLE:
+        is_same_key = False
+    if not is_same_key:
         raise BadRequest(_NO_KEY)
+    # Equal public keys prove nothing: a private key can be forged around any certificate's public key.
+    await engine.run(private, keypair.validate_private, private)
     return await revoke_certificate(engine, certificate, issuer)
 
 
-def _named(engine: PKIEngine, request: Request) -> tuple[x509.Certificate, str]:
-    """The certificate that a request names, and the id of its issuer. Raises BadRequest."""
+async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[x509.Certificate, str]:
+    """Return the certificate that a request names, and the id of its issuer. Raises BadRequest."""
     number, text = str(request.get("serial_number", "")), str(request.get("certificate", ""))
     if not number and not text:
         raise BadRequest("The serial number or certificate to revoke must be provided.")
@@ -92,7 +98,7 @@ def _named(engine: PKIEngine, request: Request) -> tuple[x509.Certificate, str]:
         certificate = readable(x509.load_der_x509_certificate(pem_blocks(text)[0].der))
     except (*UNREADABLE, IndexError):
         raise BadRequest("certificate contains no PEM data, or cannot be read") from None
-    return certificate, signing_issuer(engine, certificate)
+    return certificate, await _find_signing_issuer(engine, certificate)
 
 
 def find_stored(engine: PKIEngine, serial: int) -> tuple[x509.Certificate, str] | None:
@@ -105,11 +111,13 @@ def find_stored(engine: PKIEngine, serial: int) -> tuple[x509.Certificate, str] 
     return certificate, stored.issuer
 
 
-def signing_issuer(engine: PKIEngine, certificate: x509.Certificate) -> str:
-    """The id of the issuer that signed a certificate. Raises BadRequest if that is none of these."""
-    for name in engine.issuers().names:
-        if is_signed_by(certificate, engine.issuer(name).certificate):
-            return name
+async def _find_signing_issuer(engine: PKIEngine, certificate: x509.Certificate) -> str:
+    """Return the id of the issuer that signed a certificate. Raises BadRequest if the mount has none."""
+    issuers = {name: engine.issuer(name).certificate for name in engine.issuers().names}
+    # In a thread, because all issuers of a mount may have the same subject.
+    signers = (name for name, issuer in issuers.items() if is_signed_by(certificate, issuer))
+    if name := await engine.system.run_blocking(next, signers, ""):
+        return str(name)
     raise BadRequest(
         "unable to verify signature on presented cert from any present issuer in this mount; certificates from "
         "previous CAs will need to have their issuing CA and key re-imported if revocation is necessary"
@@ -122,7 +130,9 @@ async def revoke_certificate(
     """Revoke a certificate, and wait for a list that says so unless lists are made by time. Twice is once."""
     serial, config, now = serial_key(certificate.serial_number), engine.list_config(), engine.now()
     ends = int(certificate.not_valid_after_utc.timestamp())
-    signer = _issuer_of(engine, certificate, issuer)
+    # A deleted issuer's certificates are revoked by another issuer of the same CA.
+    signer_id = issuer if issuer in engine.issuers().names else await _find_signing_issuer(engine, certificate)
+    signer = engine.issuer(signer_id)
     if certificate in {engine.issuer(name).certificate for name in engine.issuers().names}:
         raise BadRequest(
             f"adding issuer (id: {issuer}) to its own CRL is not allowed; use issuer/{{issuer_ref}}/revoke"
@@ -142,6 +152,8 @@ async def revoke_certificate(
     response = Response(data={**revocation(known), "state": "revoked"})
     if not await _is_listed(engine, signer.authority, ends, serial):
         response.warn(_NO_LIST)
+    if not has_crl_sign(signer.certificate):
+        response.warn(NO_CRL_SIGN.format(signer_id))
     return response
 
 
@@ -166,11 +178,6 @@ async def _is_listed(engine: PKIEngine, authority: str, ends: int, serial: str) 
     return True
 
 
-def _issuer_of(engine: PKIEngine, certificate: x509.Certificate, name: str) -> OpenIssuer:
-    """The issuer, or another one of the same authority if that has gone."""
-    return engine.issuer(name if name in engine.issuers().names else signing_issuer(engine, certificate))
-
-
 def revocation(known: Revoked) -> dict[str, Any]:
     """When a certificate was revoked, as answers have it."""
     return {"revocation_time": known.time, "revocation_time_rfc3339": shown_moment(known.time)}
@@ -190,8 +197,7 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
     await tx.commit()
     if above:
         await _is_listed(engine, above, issuer.ends, serial_key(issuer.certificate.serial_number))
-    times = {"revocation_time": revoked, "revocation_time_rfc3339": shown_moment(revoked)}
-    return Response(data={"issuer_id": name, "issuer_name": known.names[name], **times}, warnings=warnings)
+    return Response(data=describe_issuer(engine, name), warnings=warnings)
 
 
 def _note_above(tx: Transaction, issuer: OpenIssuer, now: int) -> tuple[str, list[str]]:

@@ -10,12 +10,13 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.pki.acme.records import ACCOUNTS_MAX, remove_ended
+from strongroom_node.engines.pki.chains import Verified
 from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, PKIEngine, directory, open_issuer
 from strongroom_node.engines.pki.inventory import ENDS, delete_certificate
 from strongroom_node.engines.pki.issuers import remove_issuer
 from strongroom_node.engines.pki.lifetimes import shown_moment
 from strongroom_node.engines.pki.publishing import REVOKED
-from strongroom_node.engines.pki.registering import find_chains_anew
+from strongroom_node.engines.pki.registering import update_chains, verify_signatures
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
 from strongroom_node.sdk.path import Path
@@ -23,6 +24,7 @@ from strongroom_node.sdk.records import Records, updated
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 PAGE_MAX: Final = 100
 """Certificates of one transaction: 10 ms of work, then other requests have their turn."""
@@ -123,15 +125,17 @@ async def go_on(engine: PKIEngine, seconds: float) -> None:
     clock = asyncio.get_running_loop().time
     until = clock() + seconds
     while status_of(engine).state == _RUNNING and clock() < until:
+        expired = _find_expired_issuers(engine.view, status_of(engine).options, engine.now())
+        verified = await verify_signatures(engine, {}, expired) if expired else {}
         with engine.view.transaction() as tx:
             before = STATUS.get(tx)
             if before is None or before.state != _RUNNING:
                 return
-            STATUS.put(tx, "", before, _step(tx, before, engine.now(), engine.limits().ttl_max))
+            STATUS.put(tx, "", before, _step(tx, before, engine.now(), engine.limits().ttl_max, verified))
         await tx.commit()
 
 
-def _step(tx: Transaction, status: Status, now: int, life: int) -> Status:
+def _step(tx: Transaction, status: Status, now: int, life: int, verified: Verified) -> Status:
     """Remove one page of what has ended. `life` is the longest that certificates last."""
     options = status.options
     buffers = [options.safety_buffer] if options.tidy_cert_store else []
@@ -166,8 +170,10 @@ def _step(tx: Transaction, status: Status, now: int, life: int) -> Status:
         )
         if len(names) == ACCOUNTS_MAX:
             return status
-    if options.tidy_expired_issuers:
-        _remove_issuers(tx, now - options.issuer_safety_buffer)
+    if expired := _find_expired_issuers(tx, options, now):
+        for name in expired:
+            remove_issuer(tx, name)
+        update_chains(tx, verified)
     return msgspec.structs.replace(status, state="Finished", finished=now)
 
 
@@ -178,14 +184,12 @@ def _is_due(options: Options, ends: int, now: int, *, is_revoked: bool) -> bool:
     return options.tidy_revoked_certs and ends < now - (options.revoked_safety_buffer or options.safety_buffer)
 
 
-def _remove_issuers(tx: Transaction, before: int) -> None:
-    """Remove issuers that ended long ago, but never the default one."""
-    known = directory(tx, ISSUER_DIRECTORY)
-    ended = [name for name in known.names if name != known.default and open_issuer(tx, name).ends < before]
-    for name in ended:
-        remove_issuer(tx, name)
-    if ended:
-        find_chains_anew(tx)
+def _find_expired_issuers(store: StorageView | Transaction, options: Options, now: int) -> list[str]:
+    """Return the ids of the issuers that tidy removes. The default issuer is never among them."""
+    if not options.tidy_expired_issuers:
+        return []
+    known, cutoff = directory(store, ISSUER_DIRECTORY), now - options.issuer_safety_buffer
+    return [name for name in known.names if name != known.default and open_issuer(store, name).ends < cutoff]
 
 
 async def tend(engine: PKIEngine) -> None:

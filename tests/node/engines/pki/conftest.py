@@ -2,10 +2,9 @@
 
 import pytest
 from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.pki import set_up_mount
 
 from strongroom_node.engines.pki import ENGINE
-
-ROOT = {"common_name": "Test Root", "key_type": "ec", "ttl": "700h"}
 
 
 @pytest.fixture
@@ -18,7 +17,13 @@ async def pki():
 
 
 @pytest.fixture
-async def authority(pki):
-    """A mount with a root."""
-    await pki.request("update", "root/generate/internal", ROOT)
+def hierarchy():
+    """The kind of issuer that `authority` has. A module overrides this to run with each of `HIERARCHIES`."""
+    return "root"
+
+
+@pytest.fixture
+async def authority(pki, hierarchy):
+    """A mount with a default issuer."""
+    await set_up_mount(pki, hierarchy)
     return pki

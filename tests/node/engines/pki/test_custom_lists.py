@@ -2,6 +2,7 @@
 
 import pytest
 from cryptography import x509
+from support.pki import HIERARCHIES
 
 from strongroom_node.engines.pki import custom_lists
 from strongroom_node.sdk.encoding import decode_base64, encode_base64
@@ -19,6 +20,7 @@ async def signed(pki, *entries, **fields):
     return (await pki.body("update", LIST, {"revoked_certs": given, **fields}))["crl"]
 
 
+@pytest.mark.parametrize("hierarchy", HIERARCHIES)
 async def test_any_entries_are_signed(authority):
     more = [{"id": "1.2.3.4", "critical": True, "value": encode_base64(b"\x05\x00")}]
     entries = (("0a:0b", EARLY, {"extensions": [SUPERSEDED]}), ("0c", 1_675_209_600, {}))
@@ -35,6 +37,7 @@ async def test_any_entries_are_signed(authority):
     assert (made.next_update_utc - made.last_update_utc).total_seconds() == 3600
 
 
+@pytest.mark.parametrize("hierarchy", HIERARCHIES)
 async def test_lists_are_combined(authority):
     one = await signed(authority, ("01", EARLY, {"extensions": [SUPERSEDED]}), ("02", LATE, {}))
     other = await signed(authority, ("02", EARLY, {}), ("03", LATE, {}))

@@ -8,10 +8,16 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA1, SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
+from support.pki import HIERARCHIES
 
 from strongroom_node.sdk.encoding import encode_base64
 
 GOOD, REVOKED = ocsp.OCSPCertStatus.GOOD, ocsp.OCSPCertStatus.REVOKED
+
+
+@pytest.fixture(params=HIERARCHIES)
+def hierarchy(request):
+    return request.param
 
 
 @pytest.fixture
@@ -23,7 +29,7 @@ async def leaf(authority):
 
 def question(leaf, algorithm=None, nonce=None):
     builder = ocsp.OCSPRequestBuilder().add_certificate(*leaf, algorithm or SHA1())
-    if nonce:
+    if nonce is not None:
         builder = builder.add_extension(x509.OCSPNonce(nonce), critical=False)
     return builder.build().public_bytes(Encoding.DER)
 
@@ -58,14 +64,19 @@ async def test_an_answer_is_given_again_until_half_of_its_time(authority, leaf):
 
 
 async def test_a_nonce_comes_back(authority, leaf):
-    for nonce in (b"1" * 16, b"2" * 16):
+    for nonce in (b"1", b"2" * 16, b"3" * 128):
         _, answer = await told(authority, question(leaf, nonce=nonce))
         assert answer.extensions.get_extension_for_class(x509.OCSPNonce).value.nonce == nonce
 
 
 async def test_what_cannot_be_answered(authority, leaf):
     malformed, unauthorized = ocsp.OCSPResponseStatus.MALFORMED_REQUEST, ocsp.OCSPResponseStatus.UNAUTHORIZED
-    for raw in (b"nonsense", b"\x30", question(leaf)[:-1], question(leaf, nonce=b"x" * 3000)):
+    for raw in (
+        b"nonsense",
+        b"\x30",
+        question(leaf)[:-1],
+        *(question(leaf, nonce=b"x" * size) for size in (0, 129, 3000)),
+    ):
         status, answer = await told(authority, raw)
         assert (status, answer.response_status) == (400, malformed)
     status, answer = await told(authority, question([leaf[0], leaf[0]]))
@@ -82,7 +93,7 @@ async def test_what_cannot_be_answered(authority, leaf):
 async def test_openssl_verifies_the_answer(authority, leaf, tmp_path):
     for name, certificate in zip(("leaf", "root"), leaf, strict=True):
         (tmp_path / name).write_bytes(certificate.public_bytes(Encoding.PEM))
-    certificates = ["-issuer", "root", "-cert", "leaf", "-CAfile", "root"]
+    certificates = ["-issuer", "root", "-cert", "leaf", "-CAfile", "root", "-partial_chain"]
     run = {"cwd": tmp_path, "capture_output": True, "text": True}
     subprocess.run(["openssl", "ocsp", *certificates, "-reqout", "question"], check=True, **run)
     raw = (tmp_path / "question").read_bytes()

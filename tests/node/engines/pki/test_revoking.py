@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 from support.mounted import MadeHere
+from support.pki import HIERARCHIES
 
 from strongroom_node.engines.pki import records, revoking, tend
 from strongroom_node.engines.pki.lists import entry
@@ -20,6 +21,11 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.transaction import Transaction
 
 DAY = 86400
+
+
+@pytest.fixture(params=HIERARCHIES)
+def hierarchy(request):
+    return request.param
 
 
 @pytest.fixture
@@ -299,7 +305,9 @@ async def test_a_revoked_issuer_stands_on_the_list_above_it_and_issues_nothing(a
     brought = await authority.body("update", "intermediate/set-signed", {"certificate": signed["certificate"]})
     (below,) = brought["imported_issuers"]
     await authority.request("update", f"issuer/{below}/issue/r", {"common_name": "x.test"})
-    await authority.request("update", f"issuer/{below}/revoke")
+    response = await authority.body("update", f"issuer/{below}/revoke")
+    assert response["revoked"] is True
+    assert response == await authority.body("read", f"issuer/{below}")
     assert await revoked(authority) == {number(signed)}
     with pytest.raises(BadRequest, match="may not be used for issuing"):
         await authority.request("update", f"issuer/{below}/issue/r", {"common_name": "x.test"})

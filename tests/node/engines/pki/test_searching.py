@@ -1,6 +1,7 @@
 """What was issued, and what ends soon without a successor."""
 
 import pytest
+from support.pki import HIERARCHIES
 
 from strongroom_node.engines.pki import searching, tidy
 from strongroom_node.engines.pki.lifetimes import shown_moment
@@ -108,6 +109,7 @@ async def test_a_domain_with_many_names_below_is_replaced_too(authority, issue, 
     assert listed.count("name/com/example/") == 1
 
 
+@pytest.mark.parametrize("hierarchy", HIERARCHIES)
 async def test_tidy_removes_what_has_ended_and_nothing_else(authority, issue, monkeypatch):
     monkeypatch.setattr(tidy, "PAGE_MAX", 2)
     ended = [await issue(f"{number}.example.com", 1) for number in range(5)]
@@ -144,6 +146,7 @@ async def test_tidy_goes_on_later_and_can_be_ended(authority, issue, monkeypatch
     assert (await authority.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
 
 
+@pytest.mark.parametrize("hierarchy", HIERARCHIES)
 async def test_tidy_by_itself(authority, issue):
     await issue("a.example.com", 1)
     await authority.request("update", "config/auto-tidy", {"enabled": True, "tidy_cert_store": True})
