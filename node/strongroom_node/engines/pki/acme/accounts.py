@@ -5,6 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.pki.acme.problems import Problem
+from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS, QUOTAS
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
     BINDINGS,
@@ -14,7 +15,7 @@ from strongroom_node.engines.pki.acme.records import (
     owner_key,
     remember_until,
 )
-from strongroom_node.engines.pki.acme.service import Call, answer, base_of, directory_of
+from strongroom_node.engines.pki.acme.service import Call, answer, base_of, check_eab_policy, directory_of, record_nonce
 from strongroom_node.engines.pki.acme.signed import check_binding, check_signature, read_key, read_signed
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.lifetimes import shown_moment
@@ -48,7 +49,9 @@ async def new_account(call: Call) -> Response:
         account = _make(tx, call, name) if found is None else ACCOUNTS.get(tx, name)
         if account is None or account.status != "valid":
             raise Problem("unauthorized", "the account of this key is deactivated")
-        tx.put(owner, name.encode())  # again too: then the answer waits for a request that makes the account right now
+        check_eab_policy(call.config, account)
+        record_nonce(tx, call)
+        tx.put(owner, name.encode())
     await tx.commit()
     return answer(call, _shown(call, account, name), 201 if found is None else 200, f"{call.base}/account/{name}")
 
@@ -64,6 +67,7 @@ def _make(tx: Transaction, call: Call, name: str) -> Account:
     )
     ACCOUNTS.put(tx, name, None, account)
     if not account.binding:
+        QUOTAS[NEW_ACCOUNTS].acquire(tx, 1, account.created + UNUSED_SECONDS, account.created)
         remember_until(tx, f"account/{name}", account.created + UNUSED_SECONDS)
     return account
 

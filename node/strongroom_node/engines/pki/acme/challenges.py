@@ -27,6 +27,8 @@ PAUSE_SECONDS: Final = 5.0
 """Between tries: a web server may need a moment for a new file, and a name server for a new record."""
 TRY_SECONDS_MAX: Final = 5.0
 REDIRECTS_MAX: Final = 5
+ADDRESSES_MAX: Final = 32
+"""Addresses of one name that are compared with the configured ranges; the name's owner chooses how many it has."""
 BODY_BYTES_MAX: Final = 512
 _HEAD_BYTES_MAX: Final = 16 << 10
 VALIDATIONS_MAX: Final = 64
@@ -93,9 +95,14 @@ async def addresses_of(name: str, config: Config) -> list[str]:
         found = await _ask_system(name)
     if not found:
         raise Problem("dns", f"{name} has no address")
-    allowed = [address for address in dict.fromkeys(found) if may_connect(address, config.validation_cidrs)]
+    ranges = (config.validation_cidrs, config.challenge_permitted_ip_ranges, config.challenge_excluded_ip_ranges)
+    allowed = [address for address in list(dict.fromkeys(found))[:ADDRESSES_MAX] if may_connect(address, *ranges)]
     if not allowed:
-        raise Problem("connection", f"{name} has an address that is not validated here; see validation_cidrs")
+        raise Problem(
+            "connection",
+            f"{name} has no address that validation may connect to; see validation_cidrs, "
+            "challenge_permitted_ip_ranges and challenge_excluded_ip_ranges in config/acme",
+        )
     return allowed
 
 

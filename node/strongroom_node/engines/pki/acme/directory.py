@@ -71,7 +71,7 @@ def _nonce(engine: PKIEngine, request: Request, status: int) -> Response:
 
 
 def _shown(config: Config) -> dict[str, Any]:
-    return msgspec.structs.asdict(config)
+    return {**msgspec.structs.asdict(config), "max_ttl": config.effective_max_ttl}
 
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
@@ -117,6 +117,11 @@ def _checked(engine: PKIEngine, config: Config) -> Config:
         raise BadRequest("dns_resolver is an address with a port, as 10.0.0.53:53")
     if config.enabled and not engine.cluster().path:
         raise BadRequest("ACME feature requires local cluster 'path' field configuration to be set")
+    for name in ("challenge_permitted_ip_ranges", "challenge_excluded_ip_ranges"):
+        try:
+            parse_blocks(getattr(config, name))  # stored as written, so that Terraform sees no difference
+        except BadRequest as error:
+            raise BadRequest(f"invalid CIDR or IP address in {name}: {error.messages[0]}") from None
     return msgspec.structs.replace(config, validation_cidrs=parse_blocks(config.validation_cidrs))
 
 
@@ -139,7 +144,9 @@ _CONFIG: Final[dict[str, Field]] = {
     "allowed_issuers": StringList("Issuers that may sign; * for all."),
     "allow_role_ext_key_usage": Bool("Whether certificates are for what the role says, and not for servers only."),
     "eab_policy": Text("Who needs an external account binding.", choices=EAB_POLICIES),
-    "max_ttl": Duration("How long certificates last at most, beside what their role says; 0 for no limit here."),
+    "max_ttl": Duration("Longest validity of a certificate, in addition to the role's limits. 90 days by default."),
+    "challenge_permitted_ip_ranges": StringList("If set, challenge validation connects only to these CIDR blocks."),
+    "challenge_excluded_ip_ranges": StringList("CIDR blocks that challenge validation never connects to."),
     "dns_resolver": Text("The name server that validation asks, as 10.0.0.53:53; the system's if empty."),
     "validation_cidrs": StringList(
         "Blocks that validation may connect to though they are this machine's or link-local."

@@ -8,7 +8,7 @@ from cryptography import x509
 from strongroom_node.engines.pki import records as pki_records
 from strongroom_node.engines.pki.acme.orders import REQUESTER
 from strongroom_node.engines.pki.acme.problems import Problem
-from strongroom_node.engines.pki.acme.service import Call, answer, base_of, directory_of, refusal
+from strongroom_node.engines.pki.acme.service import Call, answer, base_of, commit_nonce, directory_of, refusal
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.keypair import public_der
 from strongroom_node.engines.pki.lifetimes import shown_moment
@@ -40,6 +40,8 @@ async def revoke(call: Call) -> Response:
         raise Problem("unauthorized", "the certificate was issued to another account, and this is not its key")
     if call.engine.view.index_of(REVOKED + serial_key(certificate.serial_number)):
         raise Problem("alreadyRevoked", "the certificate is revoked")
+    if call.account is None:
+        await commit_nonce(call)
     await revoke_certificate(call.engine, *found, reason)
     return answer(call, {})
 

@@ -7,6 +7,7 @@ from cryptography.x509.oid import NameOID
 
 from strongroom_node.engines.pki import records as pki_records
 from strongroom_node.engines.pki.acme.problems import Problem
+from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS, QUOTAS, select_order_quota
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
     AUTHORIZATIONS,
@@ -35,6 +36,7 @@ from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.serials import serial_key
 from strongroom_node.sdk.certificates import pem
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.response import Answer, Response
 from strongroom_storage.crypto.entropy import random_base62, random_bytes
 
@@ -56,8 +58,14 @@ async def new_order(call: Call) -> Response:
     _decide(call, identifiers, Wish(0, *wish), Asked())
     expires = call.engine.now() + ORDER_SECONDS
     names = [random_base62(ID_CHARACTERS) for _ in identifiers]
+    quota = "" if call.account is None else select_order_quota(call.account)
     order = Order(
-        identifiers=identifiers, authorizations=tuple(names), expires=expires, not_before=wish[0], not_after=wish[1]
+        identifiers=identifiers,
+        authorizations=tuple(names),
+        expires=expires,
+        not_before=wish[0],
+        not_after=wish[1],
+        quota=quota,
     )
     order_id = random_base62(ID_CHARACTERS)
     with call.engine.view.transaction() as tx:
@@ -65,6 +73,8 @@ async def new_order(call: Call) -> Response:
             raise Problem(
                 "rateLimited", f"the account has {OPEN_ORDERS_MAX} open orders already; old ones end by themselves"
             )
+        if quota:
+            QUOTAS[quota].acquire(tx, len(names), expires, call.engine.now())
         ORDERS.put(tx, f"{call.account_id}/{order_id}", None, order)
         remember_until(tx, f"order/{call.account_id}/{order_id}", expires)
         note_open(tx, f"{call.account_id}/{order_id}", expires)
@@ -98,8 +108,10 @@ def _identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
     return tuple(dict.fromkeys(found))
 
 
-def _decide(call: Call, identifiers: tuple[Identifier, ...], wish: Wish, asked: Asked) -> Allowed:
-    """What the directory's role says of the names. Raises Problem."""
+def _decide(
+    call: Call, identifiers: tuple[Identifier, ...], wish: Wish, asked: Asked, problem: str = "rejectedIdentifier"
+) -> Allowed:
+    """Check an order against the directory's role. Raises a Problem of the given type."""
     _, role, issuer = role_of(call.request, call.engine, call.config)
     names = tuple(each.value for each in identifiers if each.type == "dns")
     addresses = tuple(each.value for each in identifiers if each.type == "ip")
@@ -107,26 +119,25 @@ def _decide(call: Call, identifiers: tuple[Identifier, ...], wish: Wish, asked: 
         common_name=asked.common_name, key=asked.key, names=names, addresses=addresses, times=wish, source="CSR"
     )
     limits = call.engine.limits(call.engine.issuer(call.engine.find_issuer(issuer)))
-    role = _bounded(role, wish, limits.ttl_max, call)
+    role = _bound_validity(role, wish, limits.ttl_default, call)
     if limits.behavior == "err":
         limits = msgspec.structs.replace(limits, behavior="truncate")  # these clients cannot ask for less time
     found = decide(role, asked, "", limits, call.engine.now())
     if not isinstance(found, Allowed):
-        raise Problem("rejectedIdentifier", f"{found[0].text} ({found[0].rule})")
+        raise Problem(problem, f"{found[0].text} ({found[0].rule})")
     return found
 
 
-def _bounded(role: Role, wish: Wish, ttl_max: int, call: Call) -> Role:
-    """The role with bounds for the times that an order names: strangers do not get around `max_ttl`, nor backdate."""
+def _bound_validity(role: Role, wish: Wish, default_ttl: int, call: Call) -> Role:
+    """Restrict a role: an order's `notAfter` can only shorten the validity, and `notBefore` backdates by a day."""
     changes: dict[str, Any] = {}
     now = call.engine.now()
     if role.not_after:
-        if call.config.max_ttl:
-            changes["not_after"] = _first(role.not_after, now + call.config.max_ttl)
+        changes["not_after"] = _first(role.not_after, now + call.config.effective_max_ttl)
     elif wish.not_after and role.not_after_bound == "permit":
-        changes = {"not_after_bound": "ttl-limited", "ttl": role.max_ttl or ttl_max}
+        changes["not_after_bound"] = "ttl-limited"
     elif wish.not_after and role.not_after_bound not in NOT_AFTER_BOUNDS:
-        changes["not_after_bound"] = _first(role.not_after_bound, now + (role.max_ttl or ttl_max))
+        changes["not_after_bound"] = _first(role.not_after_bound, now + min(role.ttl or default_ttl, role.max_ttl))
     if wish.not_before and role.not_before_bound == "permit":
         changes |= {"not_before_bound": "duration", "not_before_duration": ORDER_SECONDS}
     return msgspec.structs.replace(role, **changes)
@@ -187,10 +198,12 @@ async def finalize(call: Call) -> Response:
     name, order = _find(call)
     if status_of(call, order) != "ready":
         raise Problem("orderNotReady", f"the order is {status_of(call, order)}, not ready")
+    wish = Wish(0, order.not_before, order.not_after)
+    _decide(call, order.identifiers, wish, Asked())  # the role may have changed; any later refusal is due to the CSR
     csr = await _read_csr(call, order)
     common = csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     asked = Asked(common_name=str(common[-1].value) if common else "", key=csr.kind)
-    allowed = _decide(call, order.identifiers, Wish(0, order.not_before, order.not_after), asked)
+    allowed = _decide(call, order.identifiers, wish, asked, "badCSR")
     role_name, role, reference = role_of(call.request, call.engine, call.config)
     by, names = issuing_by(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
     made, store = await call.engine.follow(by.signer.private, certify(by, role, allowed, csr.key, names))
@@ -206,6 +219,10 @@ async def finalize(call: Call) -> Response:
         keep(tx, f"order/{key}", order.expires)
         remember_until(tx, f"order/{key}", order.expires + KEPT_SECONDS)
         keep(tx, f"account/{call.account_id}", account.created + UNUSED_SECONDS)
+        if order.quota:
+            QUOTAS[order.quota].release(tx, len(order.authorizations), order.expires)
+        if not account.binding and not account.until:
+            QUOTAS[NEW_ACCOUNTS].release(tx, 1, account.created + UNUSED_SECONDS)
         until = max(account.until, made.ends)
         ACCOUNTS.put(tx, call.account_id, account, msgspec.structs.replace(account, until=until))
     await tx.commit()
@@ -218,8 +235,11 @@ async def _read_csr(call: Call, order: Order) -> CSR:
         text = pem("CERTIFICATE REQUEST", decode_base64url(str(call.data.get("csr", ""))))
     except Base64Invalid:
         raise Problem("badCSR", "csr is no base64url") from None
-    csr = await call.engine.together.follow(read_csr(text))
-    found = alternative_names(csr)
+    try:
+        csr = await call.engine.together.follow(read_csr(text))
+        found = alternative_names(csr)
+    except BadRequest as error:
+        raise Problem("badCSR", "; ".join(error.messages)) from None
     common = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     asked = {written_address(each) or each.lower() for each in (*found.names, *found.addresses, *common)}
     if asked != {each.value for each in order.identifiers} or found.uris or found.others:

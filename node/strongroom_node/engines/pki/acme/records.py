@@ -22,6 +22,9 @@ DUE_MAX: Final = 1000
 ACCOUNTS_MAX: Final = 200
 """Accounts that one transaction looks at."""
 
+MAX_TTL_DEFAULT_SECONDS: Final = 90 * 24 * 3600
+"""As in Vault."""
+
 EAB_POLICIES: Final = ("not-required", "new-account-required", "always-required")
 
 
@@ -37,6 +40,13 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     dns_resolver: str = ""
     validation_cidrs: tuple[str, ...] = ()
     max_ttl: int = 0
+    challenge_permitted_ip_ranges: tuple[str, ...] = ()
+    challenge_excluded_ip_ranges: tuple[str, ...] = ()
+
+    @property
+    def effective_max_ttl(self) -> int:
+        """The longest validity of a certificate, in seconds."""
+        return self.max_ttl or MAX_TTL_DEFAULT_SECONDS
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -81,6 +91,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     not_before: str = ""
     not_after: str = ""
     serial: str = ""
+    quota: str = ""
+    """The name of the quota that counts the order's authorizations, if any."""
 
 
 class Authorization(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -17,6 +17,8 @@ from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.path import Handler
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Answer, Response
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 SECRET: Final = "acme/secret"
 """The key of the mount's nonces."""
@@ -35,6 +37,7 @@ class Call:
     base: str
     data: dict[str, Any] = field(repr=False)
     key: Key
+    nonce: str
     account_id: str = ""
     account: Account | None = None
 
@@ -74,8 +77,7 @@ def role_of(request: Request, engine: PKIEngine, config: Config) -> tuple[str, R
     if "*" not in config.allowed_issuers and known.find(issuer) not in map(known.find, config.allowed_issuers):
         raise Problem("unauthorized", f"issuer {issuer} may not be used with ACME")
     changes: dict[str, Any] = {"no_store": False, "generate_lease": False, "require_cn": False, "use_csr_sans": True}
-    if config.max_ttl:
-        changes["max_ttl"] = min(config.max_ttl, role.max_ttl or config.max_ttl)
+    changes["max_ttl"] = min(config.effective_max_ttl, role.max_ttl or engine.limits().ttl_max)
     if not config.allow_role_ext_key_usage:
         changes |= {"server_flag": True, "client_flag": False, "code_signing_flag": False}
         changes |= {"email_protection_flag": False, "ext_key_usage": (), "ext_key_usage_oids": ()}
@@ -91,7 +93,7 @@ def signed(work: Work, *, with_key: bool = False) -> Handler:
     async def answer(engine: PKIEngine, request: Request) -> Response:
         base_of(engine, "")
         try:
-            return await work(await _read(engine, request, with_key=with_key))
+            return await work(await _authenticate(engine, request, with_key=with_key))
         except Problem as problem:
             return refusal(engine, problem)
         except BadRequest as error:
@@ -122,8 +124,12 @@ def new_nonce(engine: PKIEngine) -> str:
     return make_nonce(engine.view.get(SECRET) or b"", engine.now())
 
 
-async def _read(engine: PKIEngine, request: Request, *, with_key: bool) -> Call:
-    """Check signature, address and nonce, in that order: nobody's nonce is used up by others. Raises Problem."""
+async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) -> Call:
+    """Verify a signed request. Raises Problem.
+
+    The nonce is recorded here only if the request has an account. Otherwise the handler records it once it
+    has authorized the request, so that an unauthenticated client cannot write to the replicated log.
+    """
     directory = directory_of(request)
     base, sent = base_of(engine, directory), read_signed(request.fields)
     if ("jwk" in sent.header) == ("kid" in sent.header):
@@ -133,15 +139,23 @@ async def _read(engine: PKIEngine, request: Request, *, with_key: bool) -> Call:
     account_id, account = "", None
     if "kid" in sent.header:
         account_id, account = _find(engine, str(sent.header["kid"]), base, directory)
+    nonce = str(sent.header.get("nonce", ""))
+    _check_nonce(engine, engine.view, nonce)  # before the signature, which costs more
     key = read_key(sent.header["jwk"] if account is None else account.key)
     check_signature(sent, key)
     if sent.header.get("url") != f"{engine.cluster().path}/{request.relative}":
         raise Problem("unauthorized", "the header's url is not the address of this request")
-    await _use_nonce(engine, str(sent.header.get("nonce", "")))
-    config = config_of(engine)
-    if account is not None and config.eab_policy == "always-required" and not account.binding:
+    call = Call(engine, request, config_of(engine), directory, base, sent.data(), key, nonce, account_id, account)
+    if account is not None:
+        check_eab_policy(call.config, account)
+        await commit_nonce(call)
+    return call
+
+
+def check_eab_policy(config: Config, account: Account) -> None:
+    """Raise Problem if an existing account lacks an external account binding that the mount requires."""
+    if config.eab_policy == "always-required" and not account.binding:
         raise Problem("unauthorized", "the account has no external binding, and this server requires one")
-    return Call(engine, request, config, directory, base, sent.data(), key, account_id, account)
 
 
 def _find(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, Account]:
@@ -154,13 +168,25 @@ def _find(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, 
     return name, account
 
 
-async def _use_nonce(engine: PKIEngine, nonce: str) -> None:
-    made = made_at(engine.view.get(SECRET) or b"", nonce, engine.now())
-    if made is None:
+def _check_nonce(engine: PKIEngine, store: StorageView | Transaction, nonce: str) -> int:
+    """Return when a valid, unused nonce was issued. Raises Problem."""
+    issued = made_at(store.get(SECRET) or b"", nonce, engine.now())
+    if issued is None:
         raise Problem("badNonce", "the nonce is not of this server, or too old")
-    with engine.view.transaction() as tx:
-        if tx.get(f"acme/nonce/{nonce}") is not None:
-            raise Problem("badNonce", "the nonce was used before")
-        tx.put(f"acme/nonce/{nonce}", b"")
-        remember_until(tx, f"nonce/{nonce}", made + 2 * SECONDS_MAX)
+    if store.get(f"acme/nonce/{nonce}") is not None:
+        raise Problem("badNonce", "the nonce was used before")
+    return issued
+
+
+def record_nonce(tx: Transaction, call: Call) -> None:
+    """Mark a request's nonce as used. Raises Problem if a concurrent request has used it."""
+    issued = _check_nonce(call.engine, tx, call.nonce)
+    tx.put(f"acme/nonce/{call.nonce}", b"")
+    remember_until(tx, f"nonce/{call.nonce}", issued + 2 * SECONDS_MAX)
+
+
+async def commit_nonce(call: Call) -> None:
+    """Mark a request's nonce as used, in a transaction of its own. Raises Problem."""
+    with call.engine.view.transaction() as tx:
+        record_nonce(tx, call)
     await tx.commit()

@@ -5,7 +5,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 from joserfc.errors import JoseError
-from joserfc.jwk import Key, OctKey, import_key
+from joserfc.jwk import Key, OctKey, RSAKey, import_key
 from joserfc.jws import JWSRegistry
 
 from strongroom_node.engines.pki.acme.problems import Problem
@@ -16,6 +16,8 @@ KEY_BYTES_MAX: Final = 4096
 """Of an account's key as JSON; RSA-8192 has 1.4 KiB."""
 _RSA_MODULUS_CHARACTERS: Final = range(342, 1367)
 """2048 to 8192 bits in base64url: others are weak, or dear to check."""
+RSA_EXPONENT_BITS_MAX: Final = 32
+"""Verification time grows with the exponent. Real keys use 65537."""
 
 _REGISTRY: Final = JWSRegistry(algorithms=[*ALGORITHMS, "HS256"])
 
@@ -68,6 +70,8 @@ def read_key(document: object) -> Key:
         key.thumbprint()
     except (JoseError, ValueError, TypeError, KeyError, AttributeError):
         raise Problem("badPublicKey", "jwk cannot be read") from None
+    if isinstance(key, RSAKey) and key.public_key.public_numbers().e.bit_length() > RSA_EXPONENT_BITS_MAX:
+        raise Problem("badPublicKey", f"the exponent of an RSA key has at most {RSA_EXPONENT_BITS_MAX} bits")
     return key
 
 

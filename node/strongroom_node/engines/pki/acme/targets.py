@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address
 from typing import Final
 
-from strongroom_node.sdk.cidr import address_in
+from strongroom_node.sdk.cidr import address_in, parse_blocks
 
 _TRANSLATED: Final = (IPv6Network("64:ff9b::/96"), IPv6Network("64:ff9b:1::/48"))
 """Addresses that stand for IPv4 ones (RFC 6052, RFC 8215)."""
@@ -17,15 +17,23 @@ _METADATA: Final = frozenset(
 """Where clouds answer their machines with credentials, beside link-local addresses."""
 
 
-def may_connect(address: str, allowed: Sequence[str]) -> bool:
-    """True for an address that validation may connect to; `allowed` are blocks that an operator has opened.
+def may_connect(
+    address: str, allowed: Sequence[str], permitted: Sequence[str] = (), excluded: Sequence[str] = ()
+) -> bool:
+    """Tell whether challenge validation may connect to an address.
 
-    Private networks are allowed, because the clients of such an authority are there. Refused are this machine,
-    link-local addresses (where clouds answer with credentials), multicast and what stands for one of these.
+    Private networks are allowed, because the clients of an internal CA are there. Loopback, link-local and multicast
+    addresses, cloud metadata services and their IPv6 translations are denied unless they are in `allowed`.
+    `permitted` and `excluded` only restrict further, so `0.0.0.0/0` in `permitted` opens no metadata service.
     """
     try:
         found = ip_address(address.partition("%")[0])
     except ValueError:
+        return False
+    excluded = parse_blocks(excluded)
+    if excluded and any(address_in(str(each), excluded) for each in _meanings(found)):
+        return False
+    if not address_in(str(found), parse_blocks(permitted)):
         return False
     if allowed and address_in(str(found), allowed):
         return True

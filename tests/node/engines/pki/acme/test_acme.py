@@ -17,9 +17,10 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from joserfc.jwk import ECKey
 from support.acme import Client, alpn_context, b64, jws, make_csr, running_names, running_web
 from support.loopback import LoopbackServer
+from support.pki import HIERARCHIES
 
 from strongroom_node.engines.pki import tend
-from strongroom_node.engines.pki.acme import challenges, orders, service
+from strongroom_node.engines.pki.acme import challenges, orders, quotas, service
 from strongroom_node.engines.pki.acme.nonces import made_at, make_nonce
 from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.records import ACCOUNTS, Config
@@ -29,6 +30,11 @@ from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.records import Records
 
 BASE = "https://pki.example/v1/pki"
+
+
+@pytest.fixture(params=HIERARCHIES)
+def hierarchy(request):
+    return request.param
 
 
 @pytest.fixture
@@ -195,7 +201,19 @@ async def test_a_csr_has_the_names_of_the_order_and_no_others(client):
         "!",
     ):
         status, problem, _ = await client.post(order["finalize"], {"csr": csr})
-        assert status == 400, problem
+        assert (status, problem["type"]) == (400, "urn:ietf:params:acme:error:badCSR"), problem
+
+
+async def test_a_key_that_the_role_forbids_is_a_bad_csr(acme):
+    await acme.request("patch", "roles/web", {"key_type": "rsa"})
+    client = Client(acme, BASE, "roles/web/acme")
+    await client.register()
+    _, order, _ = await client.order("a.example.com")
+    await prove(client, order)
+    fields = {"csr": make_csr(["a.example.com"])}
+    assert (await client.post(order["finalize"], fields))[1]["type"].endswith(":badCSR")
+    await acme.request("patch", "roles/web", {"key_type": "ec", "key_bits": 256, "allowed_domains": "example.org"})
+    assert (await client.post(order["finalize"], fields))[1]["type"].endswith(":rejectedIdentifier")
 
 
 async def test_an_address_is_the_same_in_every_spelling(acme, client):
@@ -243,7 +261,8 @@ async def test_an_order_does_not_get_around_the_times_of_the_role(acme):
     names = [{"type": "dns", "value": "a.example.com"}]
     for field, seconds, status in (
         ("notAfter", 25 * hour, 400),
-        ("notAfter", 23 * hour, 201),
+        ("notAfter", 2 * hour, 400),
+        ("notAfter", hour // 2, 201),
         ("notBefore", -25 * hour, 400),
         ("notBefore", 0, 201),
     ):
@@ -260,12 +279,97 @@ async def test_an_end_in_the_role_gives_nobody_more_than_the_longest_time(acme):
     await acme.request("patch", "roles/web", {"max_ttl": "24h", "not_after_bound": shown_moment(now + 500 * hour)})
     client, names = Client(acme, BASE, "roles/web/acme"), [{"type": "dns", "value": "a.example.com"}]
     await client.register()
-    for hours, status in ((400, 400), (23, 201)):
+    for hours, status in ((400, 400), (25, 400), (23, 201)):
         sent = {"identifiers": names, "notAfter": shown_moment(now + hours * hour)}
         assert (await client.post("new-order", sent))[0] == status, hours
     await acme.request("patch", "roles/web", {"not_after": shown_moment(now + 400 * hour)})
     await acme.request("update", "config/acme", {"max_ttl": "48h"})
     assert (await certificate(client, "a.example.com")).not_valid_after_utc.timestamp() == now + 48 * hour
+
+
+async def test_certificates_last_90_days_at_most_by_default(acme, client, monkeypatch):
+    day, now = 24 * 3600, acme.engine.now()
+    assert (await acme.body("read", "config/acme"))["max_ttl"] == 90 * day
+    await acme.request("patch", "issuer/default", {"leaf_not_after_behavior": "permit"})
+    await acme.request("patch", "roles/web", {"ttl": "1000d"})
+    by_role = Client(acme, BASE, "roles/web/acme")
+    await by_role.register()
+
+    async def days_of(who):
+        return ((await certificate(who, "a.example.com")).not_valid_after_utc.timestamp() - now) / day
+
+    assert await days_of(by_role) == 32, "the mount's maximum applies too"
+    monkeypatch.setattr(acme.system, "max_lease_ttl", lambda: 1825 * day)
+    assert (await days_of(by_role), await days_of(client)) == (90, 32)
+    names = [{"type": "dns", "value": "a.example.com"}]
+    for who, days, status in ((client, 1800, 400), (client, 33, 400), (by_role, 91, 400), (by_role, 90, 201)):
+        fields = {"identifiers": names, "notAfter": shown_moment(now + days * day)}
+        assert (await who.post("new-order", fields))[0] == status, days
+    await acme.request("update", "config/acme", {"max_ttl": "200d"})
+    assert await days_of(by_role) == 200
+
+
+async def test_a_request_without_an_authorized_account_writes_nothing(acme, client):
+    issued = b64((await certificate(client, "a.test")).public_bytes(Encoding.DER))
+    await acme.request("update", "config/acme", {"eab_policy": "always-required"})
+    stranger, before = Client(acme, BASE), acme.view.walk("acme")
+    binding = stranger.bind({"id": "unknown", "key": b64(bytes(32))})
+    for who, path, payload, kind in (
+        (stranger, "new-account", {}, "externalAccountRequired"),
+        (stranger, "new-account", {"externalAccountBinding": binding}, "unauthorized"),
+        (stranger, "new-account", {"onlyReturnExisting": True}, "accountDoesNotExist"),
+        (stranger, "revoke-cert", {"certificate": issued}, "unauthorized"),
+        (client, "orders", None, "unauthorized"),
+    ):
+        assert (await who.post(path, payload))[1]["type"].endswith(kind)
+    assert (await client.register())[0] == 403
+    assert acme.view.walk("acme") == before
+
+
+async def test_the_nonce_of_a_new_account_is_used_up(acme):
+    client = Client(acme, BASE)
+    client.nonce = nonce = service.new_nonce(acme.engine)
+    assert (await client.register())[0] == 201
+    client.nonce = nonce
+    assert (await client.register())[1]["type"].endswith("badNonce")
+
+
+async def test_a_large_rsa_exponent_is_rejected(acme):
+    for exponent, kind in ((2**32 + 1, "badPublicKey"), (2**32 - 1, "malformed")):  # the latter for its signature
+        key = {"kty": "RSA", "n": b64(b"\xff" * 256), "e": b64(exponent.to_bytes(5).lstrip(b"\0"))}
+        assert (await Client(acme, BASE).post("new-account", {}, jwk=key))[1]["type"].endswith(kind)
+
+
+async def test_accounts_and_authorizations_without_a_binding_are_limited(acme, monkeypatch):
+    for name, quota in list(quotas.QUOTAS.items()):
+        monkeypatch.setitem(quotas.QUOTAS, name, quota._replace(limit=2))
+    one, two, three, bound = (Client(acme, BASE) for _ in range(4))
+    assert [(await each.register())[0] for each in (one, two, three)] == [201, 201, 429]
+    await certificate(one, "a.test", "b.test")
+    assert (await three.register())[0] == 201, "an account with a certificate is no longer counted"
+    assert (await two.order("a.test", "b.test"))[0] == 201
+    assert (await three.order("a.test"))[1]["type"].endswith("rateLimited")
+    assert [(await one.order("a.test"))[0] for _ in range(3)] == [201, 201, 429], "renewals have their own quota"
+    await bound.register(externalAccountBinding=bound.bind(await acme.body("update", "acme/new-eab")))
+    assert (await bound.order("a.test", "b.test", "c.test"))[0] == 201
+    acme.clock.advance(25 * 3600)
+    three.nonce = ""
+    assert (await three.order("a.test"))[0] == 201
+
+
+async def test_challenge_ip_ranges_restrict_validation(acme, client):
+    for permitted, excluded, status in (
+        (["192.0.2.0/24"], [], "invalid"),
+        (["127.0.0.0/8"], ["127.0.0.1"], "invalid"),
+        (["127.0.0.1"], ["192.0.2.7/24"], "valid"),
+    ):
+        assert acme.web.connections == 0
+        ranges = {"challenge_permitted_ip_ranges": permitted, "challenge_excluded_ip_ranges": excluded}
+        await acme.request("update", "config/acme", ranges)
+        assert ranges.items() <= (await acme.body("read", "config/acme")).items()
+        assert await prove(client, (await client.order("a.test"))[1]) == [status]
+    with pytest.raises(BadRequest, match="challenge_excluded_ip_ranges"):
+        await acme.request("update", "config/acme", {"challenge_excluded_ip_ranges": "nonsense"})
 
 
 async def test_only_open_orders_are_limited(client, monkeypatch):
@@ -404,17 +508,17 @@ async def test_a_key_has_one_account_also_if_two_requests_make_it(acme):
 
 async def test_a_change_does_not_undo_one_that_came_first(acme, client, monkeypatch):
     """Else whoever stole the old key could bring it back while its owner changes it."""
-    name, use_nonce = client.kid.rpartition("/")[2], service._use_nonce
+    name, use_nonce = client.kid.rpartition("/")[2], service.commit_nonce
 
-    async def deactivated_meanwhile(engine, nonce):
-        await use_nonce(engine, nonce)
-        with engine.view.transaction() as tx:
+    async def deactivated_meanwhile(call):
+        await use_nonce(call)
+        with call.engine.view.transaction() as tx:
             before = ACCOUNTS.get(tx, name)
             ACCOUNTS.put(tx, name, before, msgspec.structs.replace(before, status="deactivated"))
         await tx.commit()
 
     with monkeypatch.context() as patched:
-        patched.setattr(service, "_use_nonce", deactivated_meanwhile)
+        patched.setattr(service, "commit_nonce", deactivated_meanwhile)
         assert (await client.post(client.kid, {"contact": ["mailto:x@example.com"]}))[0] == 400
     assert (await client.post("orders"))[0] == 403
 
@@ -494,7 +598,14 @@ async def test_what_is_over_is_removed(acme, client):
     await client.order("a.test")
     acme.clock.advance(25 * 3600)
     await tend(acme.engine)
-    assert [key.partition("/")[0] for key in acme.view.walk("acme")] == ["account", "due", "owner", "secret"]
+    assert [key.partition("/")[0] for key in acme.view.walk("acme")] == [
+        "account",
+        "due",
+        "due",
+        "owner",
+        "quota",
+        "secret",
+    ]
     other = Client(acme, BASE)
     await other.register()
     await certificate(other, "a.test")

@@ -29,3 +29,11 @@ def test_an_operator_opens_a_block_and_nothing_beside_it():
     assert may_connect("127.0.0.1", ("127.0.0.0/8",))
     assert not may_connect("::1", ("127.0.0.0/8",))
     assert not may_connect("169.254.169.254", ("127.0.0.0/8",))
+
+
+def test_permitted_and_excluded_ranges_only_restrict():
+    assert not may_connect("169.254.169.254", (), permitted=("0.0.0.0/0",))
+    assert not may_connect("10.0.0.1", ("10.0.0.0/8",), permitted=("192.0.2.0/24",))
+    for address in ("10.0.0.1", "::ffff:10.0.0.1", "64:ff9b::a00:1"):
+        assert not may_connect(address, ("10.0.0.0/8",), excluded=("10.0.0.1",))
+    assert may_connect("10.0.0.2", (), permitted=("10.0.0.0/8",), excluded=("10.0.0.1",))

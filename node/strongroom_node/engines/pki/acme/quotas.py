@@ -1,0 +1,75 @@
+"""Per-mount limits on what ACME clients without an external account binding (EAB) can store.
+
+A quota counts records in buckets by their expiry, `acme/quota/<name>/<end of the bucket>`, so a check reads a few dozen
+counters however many records there are. A bucket is deleted when all its records have expired.
+"""
+
+from typing import Final, NamedTuple
+
+from strongroom_node.engines.pki.acme.problems import Problem
+from strongroom_node.engines.pki.acme.records import FOLDER, Account, remember_until
+from strongroom_storage.transaction import Transaction
+
+_HOUR_SECONDS: Final = 3600
+_COUNTER_BYTES: Final = 4
+
+
+class Quota(NamedTuple):
+    """A limit on the unexpired records of one kind."""
+
+    name: str
+    limit: int
+    bucket_seconds: int
+    description: str
+
+    def acquire(self, tx: Transaction, count: int, expires: int, now: int) -> None:
+        """Count new records. Raises Problem if they would exceed the limit."""
+        folder = f"{FOLDER}quota/{self.name}/"
+        used = sum(_read_counter(tx, folder + bucket) for bucket in tx.list_page(folder, after=f"{now:010x}"))
+        if used + count > self.limit:
+            raise Problem(
+                "rateLimited",
+                f"this mount allows at most {self.limit} {self.description}; retry later, or use an external account "
+                "binding",
+            )
+        path, end = self._find_bucket(expires)
+        tx.put(FOLDER + path, (_read_counter(tx, FOLDER + path) + count).to_bytes(_COUNTER_BYTES))
+        remember_until(tx, path, end)
+
+    def release(self, tx: Transaction, count: int, expires: int) -> None:
+        """Stop counting records before they expire. Those stored by an earlier release were never counted."""
+        path, _ = self._find_bucket(expires)
+        if used := _read_counter(tx, FOLDER + path):
+            tx.put(FOLDER + path, max(0, used - count).to_bytes(_COUNTER_BYTES))
+
+    def _find_bucket(self, expires: int) -> tuple[str, int]:
+        end = expires + -expires % self.bucket_seconds
+        return f"quota/{self.name}/{end:010x}", end
+
+
+def _read_counter(tx: Transaction, key: str) -> int:
+    return int.from_bytes(tx.get(key) or b"")
+
+
+NEW_ACCOUNTS: Final = "accounts"
+_FIRST_ORDERS: Final = "first-orders"
+_LATER_ORDERS: Final = "later-orders"
+QUOTAS: Final = {
+    quota.name: quota
+    for quota in (
+        Quota(NEW_ACCOUNTS, 10_000, 24 * _HOUR_SECONDS, "accounts that have neither an EAB nor a certificate"),
+        Quota(_FIRST_ORDERS, 20_000, _HOUR_SECONDS, "open authorizations of accounts without an EAB or a certificate"),
+        Quota(_LATER_ORDERS, 20_000, _HOUR_SECONDS, "open authorizations of established accounts without an EAB"),
+    )
+}
+"""An account or an authorization takes about 1 KiB with its index entries, so all quotas together allow 50 MiB."""
+
+
+def select_order_quota(account: Account) -> str:
+    """Return the name of the quota for an account's authorizations, or "" if the account has an EAB.
+
+    Accounts that have had a certificate get a separate quota, so that new accounts cannot block their renewals.
+    """
+    if account.binding:
+        return ""
+    return _LATER_ORDERS if account.until else _FIRST_ORDERS
