@@ -20,9 +20,7 @@ from strongroom_node.engines.pki.together import Steps
 from strongroom_node.sdk.certificates import UNREADABLE, pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
-from strongroom_node.sdk.keys import (
-    load_subject_key,
-)
+from strongroom_node.sdk.keys import load_subject_key
 from strongroom_node.sdk.request import Request
 
 CSR_BYTES_MAX: Final = 64 << 10

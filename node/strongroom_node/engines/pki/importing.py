@@ -10,12 +10,7 @@ from strongroom_node.engines.pki.asking import pem_text
 from strongroom_node.engines.pki.engine import PKIEngine, open_issuer
 from strongroom_node.engines.pki.keypair import Private
 from strongroom_node.engines.pki.publishing import publish_missing
-from strongroom_node.engines.pki.registering import (
-    add_issuers,
-    add_keys,
-    crl_sign_warnings,
-    verify_signatures,
-)
+from strongroom_node.engines.pki.registering import add_issuers, add_keys, crl_sign_warnings, verify_signatures
 from strongroom_node.sdk.certificates import UNREADABLE, Block, is_authority, pem, pem_blocks, readable
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text

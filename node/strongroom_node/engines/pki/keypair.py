@@ -10,12 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from strongroom_node.engines.pki.constraints import RSA_BITS_MIN, KeyKind
 from strongroom_node.sdk.certificates import UNREADABLE, Block, pem
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.keys import (
-    PRIVATE_KEY_BYTES_MAX,
-    is_pss_only,
-    load_private_key,
-    validate_private_key,
-)
+from strongroom_node.sdk.keys import PRIVATE_KEY_BYTES_MAX, is_pss_only, load_private_key, validate_private_key
 
 Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey

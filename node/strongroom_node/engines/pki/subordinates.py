@@ -23,9 +23,7 @@ from strongroom_node.engines.pki.signing import SigningWay, read_back
 from strongroom_node.sdk.certificates import UNREADABLE, is_authority, pem, pem_blocks, readable
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
-from strongroom_node.sdk.keys import (
-    load_subject_key,
-)
+from strongroom_node.sdk.keys import load_subject_key
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

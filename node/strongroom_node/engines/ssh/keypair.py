@@ -11,9 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from strongroom_node.sdk.certificates import check_pem_keys
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.keys import (
-    validate_private_key,
-)
+from strongroom_node.sdk.keys import validate_private_key
 
 Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey

@@ -16,9 +16,7 @@ from strongroom_node.engines.transit.record import Key
 from strongroom_node.sdk.certificates import UNREADABLE, pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
-from strongroom_node.sdk.keys import (
-    load_subject_key,
-)
+from strongroom_node.sdk.keys import load_subject_key
 from strongroom_node.sdk.names import checked_name
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

@@ -20,22 +20,14 @@ from strongroom_node.engines.transit.asymmetric import (
     public_text,
 )
 from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, TEXT_BYTES_MAX
-from strongroom_node.engines.transit.kinds import (
-    HMAC_KEY_BYTES_MAX,
-    HMAC_KEY_BYTES_MIN,
-    KINDS_BY_NUMBER,
-    Family,
-    Kind,
-)
+from strongroom_node.engines.transit.kinds import HMAC_KEY_BYTES_MAX, HMAC_KEY_BYTES_MIN, KINDS_BY_NUMBER, Family, Kind
 from strongroom_node.engines.transit.material import Stored
 from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VERSIONS_MAX, Key, Stamp
 from strongroom_node.engines.transit.wrapping import check_kind
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.keys import (
-    check_rsa_numbers,
-)
+from strongroom_node.sdk.keys import check_rsa_numbers
 from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 
 _NANOSECONDS: Final = 1_000_000_000

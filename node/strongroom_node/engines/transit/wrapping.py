@@ -10,32 +10,16 @@ from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 
 from strongroom_node.engines.transit import versions
-from strongroom_node.engines.transit.asymmetric import (
-    SEED_BYTES,
-    Private,
-    RSAVersion,
-    public_der,
-    public_text,
-)
+from strongroom_node.engines.transit.asymmetric import SEED_BYTES, Private, RSAVersion, public_der, public_text
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.export import asked_versions
-from strongroom_node.engines.transit.kinds import (
-    HMAC_KEY_BYTES_MAX,
-    HMAC_KEY_BYTES_MIN,
-    KINDS,
-    Family,
-    Kind,
-)
+from strongroom_node.engines.transit.kinds import HMAC_KEY_BYTES_MAX, HMAC_KEY_BYTES_MIN, KINDS, Family, Kind
 from strongroom_node.engines.transit.material import Stored
 from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
-from strongroom_node.sdk.keys import (
-    check_key_algorithm,
-    load_private_key,
-    validate_private_key,
-)
+from strongroom_node.sdk.keys import check_key_algorithm, load_private_key, validate_private_key
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
