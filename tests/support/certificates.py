@@ -13,9 +13,10 @@ CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUT
 DAY = timedelta(days=1)
 
 
-def subject(name, *units):
+def subject(name, *units, organizations=()):
     pairs = [(NameOID.COMMON_NAME, name)] if name else []
     pairs += [(NameOID.ORGANIZATIONAL_UNIT_NAME, unit) for unit in units]
+    pairs += [(NameOID.ORGANIZATION_NAME, organization) for organization in organizations]
     return x509.Name([x509.NameAttribute(kind, value) for kind, value in pairs])
 
 
@@ -69,7 +70,9 @@ class Authority(Issued):
         made = (x509.BasicConstraints(ca=True, path_length=path_length), is_critical)
         super().__init__(_sign(self.now, subject(name), key, signer, days, [made, *extensions]), key, parent)
 
-    def issue(self, name="ann", *, units=(), names=(), usages=(CLIENT,), extensions=(), days=10, key=None):
+    def issue(
+        self, name="ann", *, units=(), organizations=(), names=(), usages=(CLIENT,), extensions=(), days=10, key=None
+    ):
         """A client's certificate; `names` are `x509.GeneralName`, `days` less than 0 make it expired."""
         extensions = list(extensions)
         if names:
@@ -77,7 +80,9 @@ class Authority(Issued):
         if usages:
             extensions.append((x509.ExtendedKeyUsage(usages), False))
         key = key or ec.generate_private_key(ec.SECP256R1())
-        return Issued(_sign(self.now, subject(name, *units), key, self, days, extensions), key, self)
+        return Issued(
+            _sign(self.now, subject(name, *units, organizations=organizations), key, self, days, extensions), key, self
+        )
 
     def revoke(self, *issued, days=1, signer=None, extensions=(), of_each=(), name=None):
         """A revocation list in DER, with extensions and some of each entry; `name` spells the authority's otherwise."""

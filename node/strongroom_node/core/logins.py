@@ -103,13 +103,15 @@ class Logins:
         if not login.alias:
             return ""
         identity = self._parts.identity
+        existing = (name for name in login.equivalent_aliases if identity.by_alias(route.mount.accessor, name))
         entity_id = await identity.ensure_login(
             route.mount,
-            login.alias,
+            next(existing, login.alias),
             login.alias_metadata,
             login.groups or (),
             is_typed="{username}" in route.type.login_path or route.type.is_case_blind,
             former_names=login.former_aliases,
+            custom_metadata=login.token.alias_custom_metadata,
         )
         if not identity.is_active(entity_id):
             raise PermissionDenied

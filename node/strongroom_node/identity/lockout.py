@@ -13,7 +13,7 @@ from typing import Any, Final
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names import lower_case, without_accents
+from strongroom_node.sdk.names import fold_case, without_accents
 
 COUNTERS_MAX: Final = 50_000
 LOCKS_MAX: Final = 50_000
@@ -161,7 +161,7 @@ class Lockout:
 
 def _user(accessor: str, alias: str) -> User:
     """Each spelling that a directory takes for the same name would have its own tries."""
-    return accessor, without_accents(lower_case(alias))
+    return accessor, without_accents(fold_case(alias))
 
 
 def _seconds(given: Mapping[str, Any], name: str, default: float) -> float:

@@ -11,7 +11,7 @@ import structlog
 from strongroom_cluster.changes import stand
 from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.mfa.store import MFAStore
-from strongroom_node.identity.records import Entity, Group, decode_entity, decode_group
+from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
@@ -112,10 +112,12 @@ class IdentityStore:
         *,
         is_typed: bool = False,
         former_names: Sequence[str] = (),
+        custom_metadata: Mapping[str, str] | None = None,
     ) -> str:
         """Id of the entity that a mount knows under a name; made if there is none.
 
         An alias of a former name takes the new one if its last login had the same metadata, which tells who that was.
+        `custom_metadata` is merged into that of the alias.
 
         Writes only if something changes: a new alias, other metadata, other external groups. A name that somebody typed
         may be in any case; for another one raises PermissionDenied if the method said it in another case before.
@@ -123,12 +125,12 @@ class IdentityStore:
         wanted, spelling = dict(metadata or {}) or None, "" if is_typed else alias_name
         known = self.by_alias(mount.accessor, alias_name)
         alias = None if known is None else known.alias_of(mount.accessor)
-        is_same = alias is not None and alias.metadata == wanted and alias.spelling == spelling
+        is_same = alias is not None and alias == _after_login(alias, spelling, wanted, custom_metadata)
         if known is not None and is_same and not self._moves(mount, known.id, group_aliases):
             return known.id
         with self.view.transaction() as tx:
             self._rename(tx, mount, alias_name, former_names, wanted)
-            entity = self._login(tx, mount, alias_name, spelling, wanted)
+            entity = self._login(tx, mount, alias_name, spelling, wanted, custom_metadata)
             groups.set_external(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
             await stand()  # another login has just written the same, and what comes next reads what is applied
@@ -167,7 +169,13 @@ class IdentityStore:
                 return
 
     def _login(
-        self, tx: Transaction, mount: Mount, name: str, spelling: str, metadata: dict[str, str] | None
+        self,
+        tx: Transaction,
+        mount: Mount,
+        name: str,
+        spelling: str,
+        metadata: dict[str, str] | None,
+        custom_metadata: Mapping[str, str] | None,
     ) -> Entity:
         now = self.now()
         entity = entities.by_alias(tx, mount.accessor, name)
@@ -182,7 +190,7 @@ class IdentityStore:
             # would get what the other may do. An alias that no login has made is spelled as the operator wrote it.
             _log.warning("login refused, its name is another caller's but for case", mount=mount.path, alias=alias.id)
             raise PermissionDenied("another caller of this auth method has this name in another case")
-        after = msgspec.structs.replace(alias, metadata=metadata, spelling=spelling)
+        after = _after_login(alias, spelling, metadata, custom_metadata)
         if after in entity.aliases:
             return entity
         return entities.put_alias(tx, entity, msgspec.structs.replace(after, updated=now), now)
@@ -320,6 +328,13 @@ class IdentityStore:
             groups=tuple(GroupContext(id=group.id, name=group.name, metadata=group.metadata or {}) for group in mine),
         )
         return Standing(not entity.disabled, tuple(policies), context)
+
+
+def _after_login(
+    alias: Alias, spelling: str, metadata: dict[str, str] | None, custom_metadata: Mapping[str, str] | None
+) -> Alias:
+    merged = {**(alias.custom_metadata or {}), **custom_metadata} if custom_metadata else alias.custom_metadata
+    return msgspec.structs.replace(alias, metadata=metadata, custom_metadata=merged, spelling=spelling)
 
 
 def _folded(metadata: Mapping[str, str] | None) -> dict[str, str]:

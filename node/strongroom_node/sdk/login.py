@@ -35,6 +35,8 @@ class Login(Renewal, frozen=True, kw_only=True):
     """Shown with the token, and in audit records."""
     internal: dict[str, Any] = {}
     """Kept with the token. The method gets it back at a renewal, as `Request.secret_data`."""
+    equivalent_aliases: tuple[str, ...] = ()
+    """Spellings that name the same caller. The first one that has an entity is used in place of `alias`."""
 
     def __repr__(self) -> str:
         """Without metadata and what the method keeps."""

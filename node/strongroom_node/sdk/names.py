@@ -12,6 +12,9 @@ _NAME: Final = re.compile(r"\w([\w.-]*\w)?", re.ASCII)
 _PASSED_OVER: Final = re.compile("[\u034f\u1806\u180b-\u180d\ufe00-\ufe0f\ufffc]")
 """Printable characters that directories ignore when they compare names (RFC 4518, section 2.2)."""
 
+_SHARP_S_MAX: Final = 3
+"""Occurrences of `ss` in a name that are also tried as `ß`; each doubles the number of lookups."""
+
 PATH_MARKS: Final = "/+*"
 """Characters with a meaning in policy paths. Values that callers choose must not bring them into a templated path."""
 NAME_MARKS: Final = "*?,/+ "
@@ -40,6 +43,20 @@ def without_accents(text: str) -> str:
 def lower_case(username: str) -> str:
     """The one lower case of a name that people type: a small sigma has two forms, and either may have been typed."""
     return username.replace("\u03c2", "\u03a3").replace("\u03c3", "\u03a3").lower()
+
+
+def fold_case(username: str) -> str:
+    """Fold a name's case as LDAP directories do (RFC 4518, section 2.2), so that `Straße` becomes `strasse`."""
+    return lower_case(unicodedata.normalize("NFKC", username.casefold()))
+
+
+def list_equivalent_spellings(username: str) -> tuple[str, ...]:
+    """List lower-case spellings with the same folded form: the typed one, the folded one, then those with `ß`."""
+    first, *rest = fold_case(username).split("ss", _SHARP_S_MAX)
+    spellings = [first]
+    for part in rest:
+        spellings = [start + letters + part for start in spellings for letters in ("ss", "ß")]
+    return tuple(dict.fromkeys((lower_case(username), *spellings)))
 
 
 def former_spellings(username: str) -> tuple[str, ...]:

@@ -10,12 +10,13 @@ import msgspec
 
 from strongroom_node.sdk.cidr import address_in, parse_cidrs
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, StringList, Text
 
 _TYPES: Final = {"": "default", "default": "default", "service": "service", "batch": "batch"}
 _DEFAULT_TYPES: Final = frozenset({"default-service", "default-batch"})
 
 TOKEN_FIELDS: Final[dict[str, Field]] = {
+    "alias_metadata": KeyValue("Custom metadata that each login sets on the caller's entity alias."),
     "token_bound_cidrs": StringList("Addresses or CIDR blocks from which login and the token's use are allowed."),
     "token_explicit_max_ttl": Duration("Longest life of the token, renewals included; no later change extends it."),
     "token_max_ttl": Duration("Longest life of the token, renewals included."),
@@ -56,10 +57,13 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """Which were given by their `REPLACED_FIELDS` name."""
     policies_as_given: tuple[str, ...] = ()
     """In the operator's order and spelling, if that is another: who compares would plan a change for ever."""
+    alias_custom_metadata: dict[str, str] | None = None
+    """The API's `alias_metadata`."""
 
     def describe(self) -> dict[str, Any]:
         """As a read of the user or role shows them."""
         shown = {
+            "alias_metadata": dict(self.alias_custom_metadata or {}),
             "token_bound_cidrs": list(self.bound_cidrs),
             "token_explicit_max_ttl": int(self.explicit_max_ttl),
             "token_max_ttl": int(self.max_ttl),
@@ -115,6 +119,8 @@ def parse_token_params(request: Given, before: TokenParams | None = None) -> Tok
         given = tuple(name for name in changes["policies"] if name)
         changes["policies"] = sanitize_policies(given)
         changes["policies_as_given"] = () if given == changes["policies"] else given
+    if "alias_metadata" in changes:
+        changes["alias_custom_metadata"] = changes.pop("alias_metadata") or None
     if "type" in changes:
         changes["type"] = _type_of(changes["type"])
     return _checked(msgspec.structs.replace(before, replaced=tuple(sorted(replaced)), **changes))

@@ -39,6 +39,7 @@ def test_five_failures_lock_for_a_quarter_of_an_hour(clock):
     [
         (("jose", "José", "jos\u00ea", "jo\u015be", "J\u00f6se"), "jos\u00e8"),
         (("ΝΙΚΟΣ", "νικος", "νικοσ", "Νικος", "νικοσ"), "νικος"),
+        (("straße", "strasse", "STRASSE", "STRAẞE", "Straße"), "strasse"),
     ],
 )
 def test_accents_and_case_bring_no_further_tries(clock, names, other):

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.auth.cert.records import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, Int
+from strongroom_node.sdk.fields import Bool, Field, Ignored, Int
 from strongroom_node.sdk.records import updated
 from strongroom_node.sdk.request import Request
 
@@ -17,6 +17,8 @@ _FIELDS: Final[dict[str, Field]] = {
     "disable_binding": Bool("Renew tokens without the certificate that they were given for."),
     "enable_identity_alias_metadata": Bool("Keep what the certificate says with the caller's alias."),
     "ocsp_cache_size": Int("How many OCSP answers are remembered; 0 for 100."),
+    "enable_metadata_on_failures": Ignored("a failed login returns no certificate metadata."),
+    "role_cache_size": Ignored("the role cache needs no tuning.", default=200),
 }
 
 

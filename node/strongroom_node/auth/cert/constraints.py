@@ -23,6 +23,7 @@ def allows(role: Role, leaf: x509.Certificate) -> bool:
         (role.allowed_email_sans, names.emails),
         (role.allowed_uri_sans, names.uris),
         (role.allowed_organizational_units, names.units),
+        (role.allowed_organizations, names.organizations),
     )
     are_right = all(not patterns or any(matches_any(text, patterns) for text in texts) for patterns, texts in wanted)
     return are_right and _has_extensions(role, leaf)
@@ -35,6 +36,7 @@ class Names:
         """Read the subject and its alternative names."""
         self.common = _attributes(leaf, NameOID.COMMON_NAME)[-1:]
         self.units = _attributes(leaf, NameOID.ORGANIZATIONAL_UNIT_NAME)
+        self.organizations = _attributes(leaf, NameOID.ORGANIZATION_NAME)
         self.dns: list[str] = []
         self.emails: list[str] = []
         self.uris: list[str] = []

@@ -94,7 +94,9 @@ async def _find(engine: CertEngine, chain: Chain, name: str) -> Match:
     for match in await engine.system.run_blocking(matches, roles, chain, datetime.fromtimestamp(now, UTC)):
         role = match.loaded.role
         if role.ocsp_enabled and len(match.chain) > 1:
-            question = ocsp.Question(match.chain[0], match.chain[1], match.loaded.responders)
+            question = ocsp.Question(
+                match.chain[0], match.chain[1], match.loaded.responders, role.ocsp_this_update_max_age
+            )
             if not await ocsp.is_good(role, question, engine.answers, now, engine.config().ocsp_cache_size):
                 continue
         present = engine.role(match.name)  # asking took long: the role may be gone or another by now

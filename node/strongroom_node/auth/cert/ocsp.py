@@ -1,7 +1,9 @@
 """Asks an authority's OCSP server whether a certificate is revoked (RFC 6960)."""
 
+import asyncio
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
@@ -25,6 +27,7 @@ ANSWERS_DEFAULT: Final = 100
 ANSWER_SECONDS_MAX: Final = 3600.0
 """How long an answer is believed at most: authorities give them for days, and take certificates back sooner."""
 
+_RETRY_DELAY_SECONDS: Final = 0.05
 _SKEW: Final = timedelta(minutes=5)
 _DELEGATES_MAX: Final = 4
 """Certificates of an answer that are looked at."""
@@ -38,15 +41,18 @@ class Question(NamedTuple):
     leaf: x509.Certificate
     issuer: x509.Certificate
     responders: Sequence[x509.Certificate]
+    max_age: float = 0.0
+    """How old a response's thisUpdate may be, in seconds; 0 for any age."""
 
 
-Asked = tuple[bytes, tuple[str, ...], str, bool]
+Asked = tuple[bytes, tuple[str, ...], str, bool, float]
 """A certificate, and whom a role asks and believes: what one role takes for an answer may be none for another."""
 
 
 def _asked(role: Role, leaf: x509.Certificate) -> Asked:
     fingerprint = leaf.fingerprint(hashes.SHA256())
-    return fingerprint, role.ocsp_servers_override, role.ocsp_ca_certificates, role.ocsp_query_all_servers
+    servers, signers = role.ocsp_servers_override, role.ocsp_ca_certificates
+    return fingerprint, servers, signers, role.ocsp_query_all_servers, role.ocsp_this_update_max_age
 
 
 class Answers:
@@ -81,7 +87,7 @@ async def is_good(role: Role, question: Question, answers: Answers, now: float, 
     servers = (role.ocsp_servers_override or _servers_of(question.leaf))[:SERVERS_MAX]
     found: list[tuple[bool, float]] = []
     for url in servers:
-        answer = await _ask(url, question, now)
+        answer = await _query(url, question, now, retries=role.ocsp_max_retries)
         if answer is not None:
             found.append(answer)
             if not answer[0] or not role.ocsp_query_all_servers:
@@ -93,18 +99,20 @@ async def is_good(role: Role, question: Question, answers: Answers, now: float, 
     return verdict
 
 
-async def _ask(url: str, question: Question, now: float) -> tuple[bool, float] | None:
-    """One server's answer, and until when to believe it; None if there is none that can be believed."""
+async def _query(url: str, question: Question, now: float, *, retries: int) -> tuple[bool, float] | None:
+    """Return one server's verdict and its expiry, or None without a valid response. Retry 5xx and network errors."""
     # SHA-1 only names the authority here; many servers know no other hash.
     asked = ocsp.OCSPRequestBuilder().add_certificate(question.leaf, question.issuer, hashes.SHA1()).build()  # noqa: S303
     headers = {"Content-Type": "application/ocsp-request", "Accept": "application/ocsp-response"}
-    try:
-        answer = await ask(
-            "POST", url, headers=headers, body=asked.public_bytes(Encoding.DER), seconds=SERVER_SECONDS_MAX
-        )
-        return read_answer(answer.body, asked, question, now) if answer.status == 200 else None
-    except WebFailed:
-        return None
+    with suppress(TimeoutError):
+        async with asyncio.timeout(SERVER_SECONDS_MAX):
+            for attempt in range(1 + retries):
+                await asyncio.sleep(_RETRY_DELAY_SECONDS if attempt else 0)
+                with suppress(WebFailed):
+                    response = await ask("POST", url, headers=headers, body=asked.public_bytes(Encoding.DER))
+                    if response.status < 500:
+                        return read_answer(response.body, asked, question, now) if response.status == 200 else None
+    return None
 
 
 def read_answer(body: bytes, asked: ocsp.OCSPRequest, question: Question, now: float) -> tuple[bool, float] | None:
@@ -115,13 +123,13 @@ def read_answer(body: bytes, asked: ocsp.OCSPRequest, question: Question, now: f
             response, question, datetime.fromtimestamp(now, UTC)
         ):
             return None
-        return _verdict(response.responses, asked, now)
+        return _verdict(response.responses, asked, now, question.max_age)
     except UNREADABLE:
         return None
 
 
 def _verdict(
-    responses: Iterable[ocsp.OCSPSingleResponse], asked: ocsp.OCSPRequest, now: float
+    responses: Iterable[ocsp.OCSPSingleResponse], asked: ocsp.OCSPRequest, now: float, max_age: float
 ) -> tuple[bool, float] | None:
     at = datetime.fromtimestamp(now, UTC)
     for each in responses:
@@ -133,6 +141,10 @@ def _verdict(
             return None
         is_good = _STATUSES.get(each.certificate_status)
         until = now if ends is None else min(ends.timestamp(), now + ANSWER_SECONDS_MAX)
+        if max_age and is_good:  # an old response still proves a revocation
+            until = min(until, too_old := each.this_update_utc.timestamp() + max_age)
+            if too_old < now:
+                return None
         return None if is_good is None else (is_good, until)
     return None
 

@@ -38,6 +38,9 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ocsp_servers_override: tuple[str, ...] = ()
     ocsp_ca_certificates: str = ""
     token: TokenParams = TokenParams()
+    allowed_organizations: tuple[str, ...] = ()
+    ocsp_max_retries: int = 4
+    ocsp_this_update_max_age: float = 0.0
 
     def describe(self) -> dict[str, Any]:
         """As a read shows the role: lists that are not set are null."""

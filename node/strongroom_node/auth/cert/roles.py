@@ -9,7 +9,7 @@ from strongroom_node.auth.cert.records import ROLES, Role
 from strongroom_node.auth.cert.trust import is_for_clients
 from strongroom_node.sdk.certificates import is_authority, read_certificates
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, Name, StringList, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
 from strongroom_node.sdk.records import updated
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
@@ -26,6 +26,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "allowed_email_sans": StringList("Patterns for email addresses; one address has to match one."),
     "allowed_uri_sans": StringList("Patterns for URIs; one URI has to match one."),
     "allowed_organizational_units": StringList("Patterns for organisational units; one unit has to match one."),
+    "allowed_organizations": StringList("Patterns for organizations; at least one organization must match."),
     "required_extensions": StringList("Extensions that must be there, as number:pattern or hex:number:pattern."),
     "allowed_metadata_extensions": StringList("Numbers of extensions that become metadata of the token."),
     "ocsp_enabled": Bool("Ask the authority's OCSP server whether the certificate was revoked."),
@@ -33,13 +34,21 @@ _FIELDS: Final[dict[str, Field]] = {
     "ocsp_query_all_servers": Bool("Ask every OCSP server; all of them have to agree."),
     "ocsp_servers_override": StringList("Addresses of OCSP servers, in place of those that certificates name."),
     "ocsp_ca_certificates": Text("Further certificates that OCSP answers may be signed with, in PEM."),
+    "ocsp_max_retries": Int("How often a failed OCSP request is retried, within 5 seconds for each server."),
+    "ocsp_this_update_max_age": Duration("Reject an OCSP response whose thisUpdate is older than this; 0 for any age."),
+    "lease": Duration("Use token_ttl.", deprecated=True),
 }
 
 
 def _changed(before: Role | None, request: Request) -> Role:
     """The role with what is given. Raises BadRequest."""
     role = before or Role(certificate="")
-    role = updated(role, request, token=parse_token_params(request, role.token))
+    token = role.token
+    if request.has("lease"):
+        token = msgspec.structs.replace(token, ttl=request.fields["lease"])
+    role = updated(role, request, token=parse_token_params(request, token))
+    if role.ocsp_max_retries < 0:
+        raise BadRequest("ocsp_max_retries cannot be negative")
     role = msgspec.structs.replace(role, display_name=role.display_name or request.fields["name"])
     _check(role)
     return role

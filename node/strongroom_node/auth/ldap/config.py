@@ -1,32 +1,50 @@
 """Configuring the directory."""
 
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.auth.ldap.engine import CONFIG, Config, LDAPEngine
-from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.enterprise import NO_SCHEDULED_ROTATION, SCHEDULED_ROTATION_FIELDS
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Field, Text
 from strongroom_node.sdk.ldap.settings import FIELDS, fault_of_groupfilter, parse_settings
+from strongroom_node.sdk.records import updated
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, done_with_warning
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params
 
+_OWN_FIELDS: Final[dict[str, Field]] = {
+    "password_policy": Text("Password policy for `config/rotate-root`."),
+    "rotation_url": Text("Server on which `config/rotate-root` changes the password; `url` by default."),
+    "schema": Text("How `config/rotate-root` changes the password: openldap, or ad for Active Directory."),
+    "enable_samaccountname_login": Bool("Match sAMAccountName when `upndomain` is set. This is always done."),
+}
+
 
 def _describe(config: Config) -> dict[str, Any]:
     """The configuration, without passwords and keys."""
-    policy = {"password_policy": config.password_policy}
-    return {**config.settings.describe(), **policy, **config.token.describe()}
+    own = {name: getattr(config, name) for name in _OWN_FIELDS}
+    return {**config.settings.describe(), **own, **NO_SCHEDULED_ROTATION, **config.token.describe()}
 
 
 def _changed(before: Config | None, request: Request) -> Config:
     """The configuration with what is given. Raises BadRequest."""
     before = before or Config()
-    config = msgspec.structs.replace(
+    config = updated(
         before,
+        request,
         settings=parse_settings(request, before.settings),
         token=parse_token_params(request, before.token),
-        password_policy=request.get("password_policy", before.password_policy),
+        schema=request.get("schema") or before.schema,
     )
+    if config.schema not in {"openldap", "ad"}:
+        raise BadRequest("schema must be openldap or ad")
+    if config.rotation_url:
+        try:
+            msgspec.structs.replace(config.settings, url=config.rotation_url).addresses()
+        except ValueError:
+            raise BadRequest("rotation_url must be an address like ldap://host:389 or ldaps://host") from None
     return msgspec.structs.replace(config, next_bindpass="") if request.has("bindpass") else config
 
 
@@ -39,12 +57,9 @@ async def write(engine: LDAPEngine, request: Request) -> Response | None:
 
 PATHS = CONFIG.paths(
     "config",
-    fields={
-        **FIELDS,
-        "password_policy": Text("Policy by which `config/rotate-root` makes passwords."),
-        **TOKEN_FIELDS,
-    },
+    fields={**FIELDS, **_OWN_FIELDS, **SCHEDULED_ROTATION_FIELDS, **TOKEN_FIELDS},
     describe=_describe,
     write=write,
+    answer=SCHEDULED_ROTATION_FIELDS,
     help="Configure the directory and what its people get.",
 )

@@ -21,6 +21,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     token: TokenParams = TokenParams()
     password_policy: str = ""
     next_bindpass: str = ""
+    rotation_url: str = ""
+    schema: str = "openldap"
+    enable_samaccountname_login: bool = False
 
     def __repr__(self) -> str:
         """Without passwords."""

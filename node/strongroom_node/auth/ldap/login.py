@@ -1,5 +1,6 @@
 """Logging in, and renewing what a login gave."""
 
+from collections.abc import Sequence
 from typing import Final
 
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, Mapping
@@ -8,7 +9,7 @@ from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, Permissio
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap.connection import DirectoryFailed
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
-from strongroom_node.sdk.names import is_plain
+from strongroom_node.sdk.names import fold_case, is_plain
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -25,10 +26,15 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
     config = engine.config()  # as it is now: the directory may take long to answer
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
-    groups = [*person.groups, *_own_groups(engine, username)]
-    mapped = _mapped(engine, username, groups)
+    usernames = (username, *person.spellings)
+    groups = [*person.groups, *_own_groups(engine, usernames)]
+    mapped = _mapped(engine, usernames, groups)
+    upn_suffix = f"@{config.settings.upndomain}" if config.settings.upndomain else ""
+    suffix = "" if config.settings.username_as_alias else upn_suffix
+    equivalents = tuple(spelling + suffix for spelling in person.spellings)
     login = Login(
-        alias=person.name,
+        alias=fold_case(username) + suffix if equivalents else person.name,
+        equivalent_aliases=equivalents,
         former_aliases=person.former_names,
         alias_metadata={"name": username},
         groups=list(dict.fromkeys(groups)),
@@ -55,16 +61,21 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
     if token is None or not username or not password:
         raise BadRequest("failed to renew entry: the token does not come from a login here")
     person = await _authenticate(engine, username, password)
-    groups = [*person.groups, *_own_groups(engine, username)]
-    params = engine.config().token.adding(_policies(_mapped(engine, username, groups)))
+    usernames = (username, *person.spellings)
+    groups = [*person.groups, *_own_groups(engine, usernames)]
+    params = engine.config().token.adding(_policies(_mapped(engine, usernames, groups)))
     require_same_policies(token, params)
     return Response(login=Renewal(groups=list(dict.fromkeys(groups)), token=params))
 
 
-def _mapped(engine: LDAPEngine, username: str, groups: list[str]) -> dict[str, Mapping]:
+def _mapped(engine: LDAPEngine, usernames: Sequence[str], groups: list[str]) -> dict[str, Mapping]:
     """What a person and their groups get here, by storage key."""
-    names = [(USERS, engine.spelled(username)), *((GROUPS, engine.spelled(name)) for name in groups)]
-    return {key: mapping for records, name in names for key, mapping in engine.mappings(records, name).items()}
+    names = [*((USERS, name) for name in usernames), *((GROUPS, name) for name in groups)]
+    return {
+        key: mapping
+        for records, name in names
+        for key, mapping in engine.mappings(records, engine.spelled(name)).items()
+    }
 
 
 def _policies(mapped: dict[str, Mapping]) -> list[str]:
@@ -93,8 +104,8 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Per
     return person
 
 
-def _own_groups(engine: LDAPEngine, username: str) -> list[str]:
-    return [name for mapping in engine.mappings(USERS, engine.spelled(username)).values() for name in mapping.groups]
+def _own_groups(engine: LDAPEngine, usernames: Sequence[str]) -> list[str]:
+    return [name for mapping in _mapped(engine, usernames, []).values() for name in mapping.groups]
 
 
 PATHS = (

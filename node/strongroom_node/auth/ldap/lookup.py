@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryRefused, Entry, Scope, Search
 from strongroom_node.sdk.ldap.settings import ALIASES, USER_FILTER, Settings
-from strongroom_node.sdk.names import former_spellings, is_plain, lower_case, without_accents
+from strongroom_node.sdk.names import former_spellings, is_plain, list_equivalent_spellings, lower_case, without_accents
 
 BIND_FAILED: Final = "ldap operation failed: failed to bind as user"
 TOKEN_GROUPS_MAX: Final = 1015
@@ -37,11 +37,13 @@ class Person:
     """Somebody whose password was right: the name that nobody else has in the directory, and their groups.
 
     `former_names` are what identity may have called them before, when another might have had that name too.
+    `spellings` are the equivalents of the typed name, if the directory did not show which one the user has.
     """
 
     name: str
     groups: list[str]
     former_names: tuple[str, ...] = ()
+    spellings: tuple[str, ...] = ()
 
 
 def may_be(username: str, settings: Settings) -> bool:
@@ -83,7 +85,9 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     name, former_names = await _names(connection, settings, found, username)
     if settings.anonymous_group_search:
         await connection.bind_anonymously()
-    return Person(name, await _groups(connection, settings, found.dn, username), former_names)
+    is_spelling_known = bool(found.texts(settings.userattr)) or settings.case_sensitive_names
+    spellings = () if is_spelling_known else list_equivalent_spellings(username)
+    return Person(name, await _groups(connection, settings, found.dn, username), former_names, spellings)
 
 
 def _is_spelled_otherwise(username: str, names: list[str]) -> bool:
@@ -224,7 +228,7 @@ async def _groups(connection: Connection, settings: Settings, dn: str, username:
                     filter=filters.encode(filters.fill(settings.groupfilter, {"UserDN": dn, "Username": username})),
                     attributes=[settings.groupattr],
                     aliases=ALIASES[settings.dereference_aliases],
-                    page_size=settings.max_page_size,
+                    page_size=max(settings.max_page_size, 0),
                 )
             )
         else:

@@ -8,6 +8,7 @@ from strongroom_node.auth.ldap.engine import CONFIG, Config, LDAPEngine
 from strongroom_node.auth.ldap.lookup import become_searcher
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryFailed, DirectoryRefused
+from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -25,15 +26,17 @@ async def rotate(engine: LDAPEngine, _request: Request) -> Response | None:
     if engine.is_rotating:
         raise BadRequest("another rotation is under way")
     engine.is_rotating = True
+    config = engine.config()
+    directory = Directory(msgspec.structs.replace(config.settings, url=config.rotation_url or config.settings.url))
     try:
-        await _rotate(engine)
+        await _rotate(engine, config, directory)
     finally:
+        directory.close()
         engine.is_rotating = False
     return None
 
 
-async def _rotate(engine: LDAPEngine) -> None:
-    config, directory = engine.config(), engine.directory()
+async def _rotate(engine: LDAPEngine, config: Config, directory: Directory) -> None:
     account = config.settings.binddn
     if not account or not config.settings.bindpass:
         raise BadRequest("auth is not using authenticated search, no root to rotate")
@@ -44,7 +47,10 @@ async def _rotate(engine: LDAPEngine) -> None:
     async def change(connection: Connection) -> None:
         await connection.bind(account, present)
         await engine.system.require_active()  # else the next active node, which may rotate too, would not know it
-        await connection.set_password(account, made)
+        if config.schema == "ad":  # Active Directory lacks RFC 3062 (MS-ADTS, section 3.1.1.3.1.5.1)
+            await connection.replace(account, "unicodePwd", f'"{made}"'.encode("utf-16-le"))
+        else:
+            await connection.set_password(account, made)
 
     try:
         present = await directory.run(lambda connection: become_searcher(connection, config))

@@ -53,7 +53,7 @@ FIELDS: Final[dict[str, Field]] = {
     "use_token_groups": Bool("Take groups from Active Directory's tokenGroups, those within groups too."),
     "use_pre111_group_cn_behavior": Bool("Take a name out of a group's DN only where that says CN in capitals."),
     "dereference_aliases": Text("Follow aliases: never, finding, searching or always."),
-    "max_page_size": Int("Ask for groups in pages of this size; 0 for all at once."),
+    "max_page_size": Int("Page size of the group search; 0 or less disables paging."),
     "case_sensitive_names": Bool("Tell local users and groups apart by case."),
     "deny_null_bind": Bool("Has no effect: an empty password never logs in."),
     "username_as_alias": Bool("Name people's aliases after what they typed, not after `userattr`."),
@@ -155,8 +155,6 @@ def parse_settings(request: Request, before: Settings) -> Settings:
         raise BadRequest("'dereference_aliases' must be never, finding, searching or always")
     if bool(made.client_tls_cert) != bool(made.client_tls_key):
         raise BadRequest("both client_tls_cert and client_tls_key must be set in client_tls_config")
-    if made.max_page_size < 0:
-        raise BadRequest("'max_page_size' cannot be negative")
     try:
         made.addresses()
         if made.certificate or made.client_tls_cert:

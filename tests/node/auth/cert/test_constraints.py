@@ -17,7 +17,9 @@ NAMES = [
 @pytest.fixture(scope="module")
 def leaf(authority):
     extensions = [unknown("1.2.3.4", "blue team"), unknown("1.2.3.5", b"\x02\x01\x07")]
-    return authority.issue("ann", units=("eng", "ops"), names=NAMES, extensions=extensions).certificate
+    return authority.issue(
+        "ann", units=("eng", "ops"), organizations=("Shop",), names=NAMES, extensions=extensions
+    ).certificate
 
 
 @pytest.mark.parametrize(
@@ -29,6 +31,7 @@ def leaf(authority):
         ("allowed_email_sans", ("*@example.com",), ("ann", "*.com@*")),
         ("allowed_uri_sans", ("spiffe://example.com/*",), ("spiffe://example.com",)),
         ("allowed_organizational_units", ("eng", "o*"), ("ann", "o?s", "engops")),
+        ("allowed_organizations", ("Shop", "S*"), ("eng", "shop")),
         (
             "required_extensions",
             ("1.2.3.4:blue*", "hex:1.2.3.5:020107", "hex:1.2.3.4:0C09*"),

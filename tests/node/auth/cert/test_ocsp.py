@@ -119,3 +119,22 @@ async def test_answers_are_remembered_for_an_hour(authority, cert, server):
         server.answer("POST", "ocsp", authority.answer(other))
         assert await cert.login(other)
     assert len(cert.engine.answers._known) == 1
+
+
+async def test_a_good_response_must_be_recent_enough(authority, ask):
+    ann = authority.issue()
+    old = authority.answer(ann, age_hours=2)
+    assert await ask(ann, old, ocsp_this_update_max_age="3h")
+    assert not await ask(ann, old, ocsp_this_update_max_age="1h")
+    revoked = authority.answer(ann, REVOKED, age_hours=2)
+    assert not await ask(ann, revoked, ocsp_this_update_max_age="1h", ocsp_fail_open=True)
+
+
+@pytest.mark.parametrize("retries", [0, 2])
+async def test_a_server_error_is_retried(cert, authority, server, retries):
+    server.answer("POST", "a", b"", status=503)
+    servers = [f"{server.address}/v1/a"]
+    await cert.role("web", authority, ocsp_enabled=True, ocsp_servers_override=servers, ocsp_max_retries=retries)
+    with pytest.raises(BadRequest):
+        await cert.login(authority.issue())
+    assert len(server.asked) == 1 + retries

@@ -143,7 +143,7 @@ async def test_lists_that_are_none(cert, authority):
         ({}, "one of 'crl' or 'url' must be provided"),
         ({"crl": "nonsense"}, "failed to parse CRL"),
         ({"crl": pem(forged)}, "not signed by the authority"),
-        ({"crl": "x" * (4 << 20) + "x"}, "bytes"),
+        ({"crl": "x" * (4 << 20) + "x"}, "limit of 4194304 characters"),
         ({"url": "file:///etc/passwd"}, "failed to fetch CRL"),
     ):
         with pytest.raises(BadRequest, match=told):

@@ -3,12 +3,14 @@
 import asyncio
 
 import pytest
+from support.node import running_node
 from support.slapd import BASE, PEOPLE
 
 from strongroom_node.auth.ldap import ENGINE
 from strongroom_node.auth.ldap import login as login_module
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.ldap.connection import Connection
+from strongroom_node.sdk.ldap.filters import escape
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
@@ -196,3 +198,34 @@ async def test_the_alias_is_known_before_the_login():
     assert alias("Ann") == "ann"
     for nobody in ("x" * 257, "ann ", "\ud800"):
         assert alias(nobody) == "", "strangers cannot fill the memory that counts failures"
+
+
+async def test_a_negative_page_size_disables_paging_and_reads_back(ldap):
+    await ldap.configure(max_page_size=-1)
+    assert (await ldap.body("read", "config"))["max_page_size"] == -1
+    assert (await ldap.login("ann")).login.groups == ["dev", "ops"]
+
+
+@pytest.mark.parametrize(("name", "other"), [("straße", "strasse"), ("οδος", "οδοσ")])
+async def test_spellings_that_the_directory_folds_share_one_entity(slapd, monkeypatch, name, other):
+    bind = Connection.bind  # OpenLDAP only lowers the case; Active Directory folds it
+    monkeypatch.setattr(
+        Connection, "bind", lambda self, dn, password: bind(self, dn.replace(escape(other), escape(name)), password)
+    )
+    async with running_node() as node:
+        for mount in ("new", "existing"):
+            await node.ask("update", f"sys/auth/{mount}", type="ldap")
+            config = {"url": slapd.url, "userdn": f"ou=more,{BASE}", "username_as_alias": True}
+            await node.ask("update", f"auth/{mount}/config", **config)
+            await node.ask("update", f"auth/{mount}/users/{name}", policies="mapped")
+        entity = (await node.ask("update", "identity/entity", name="earlier")).data["id"]
+        accessor = (await node.ask("read", "sys/auth/existing")).data["accessor"]
+        await node.ask("update", "identity/entity-alias", name=name, canonical_id=entity, mount_accessor=accessor)
+
+        async def log_in(mount, username):
+            auth = (await node.ask("update", f"auth/{mount}/login/{username}", "", password=f"{name}-pw")).auth
+            assert "mapped" in auth.policies
+            return auth.entity_id
+
+        assert await log_in("new", name) == await log_in("new", other)
+        assert await log_in("existing", other) == await log_in("existing", name) == entity

@@ -98,3 +98,29 @@ async def test_another_password_that_is_configured_meanwhile_stays(account, monk
     with pytest.raises(BadRequest, match="another bindpass was configured meanwhile"):
         await account.request("update", "config/rotate-root")
     assert passwords(account) == ("by hand", "")
+
+
+async def test_the_password_is_changed_at_rotation_url(account, slapd):
+    await account.configure(url="ldap://127.0.0.1:1", rotation_url=slapd.url)
+    await account.request("update", "config/rotate-root")
+    await account.configure(url=slapd.url)
+    assert passwords(account)[0] != "svc3-pw"
+    assert await account.login("ann")
+
+
+async def test_active_directory_gets_the_password_as_unicodepwd(account, monkeypatch):
+    replace = Connection.replace
+
+    async def replace_as_active_directory(connection, dn, attribute, value):
+        if attribute == "unicodePwd":
+            quoted = value.decode("utf-16-le")
+            assert quoted[0] == quoted[-1] == '"'
+            attribute, value = "userPassword", quoted[1:-1].encode()
+        await replace(connection, dn, attribute, value)
+
+    monkeypatch.setattr(Connection, "replace", replace_as_active_directory)
+    monkeypatch.delattr(Connection, "set_password")
+    await account.configure(schema="ad")
+    await account.request("update", "config/rotate-root")
+    assert len(passwords(account)[0]) == 64
+    assert await account.login("ann")

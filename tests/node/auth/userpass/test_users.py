@@ -6,6 +6,7 @@ import pytest
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 
 SHOWN = {
+    "alias_metadata": {},
     "token_bound_cidrs": [],
     "token_explicit_max_ttl": 0,
     "token_max_ttl": 0,
