@@ -1,10 +1,7 @@
 """Environment variables that count more than the files. `BAO_` names come before `VAULT_` names."""
 
-import os
-import tempfile
 from collections.abc import Callable, Container, Mapping
 from dataclasses import replace
-from pathlib import Path
 from typing import Any, Final
 
 from strongroom_node.config import values
@@ -33,7 +30,6 @@ _SCALARS: Final = {
     "UI": "ui",
     "WORKERS": "workers",
 }
-_CONTAINER_FOLDER: Final = Path("/vault/data")
 _RAFT: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = {
     "RAFT_NODE_ID": ("node_id", values.text),
     "RAFT_PATH": ("path", values.text),
@@ -80,8 +76,7 @@ def value_of(name: str, text: str, read: Callable[[str, Value], Any]) -> Any:
 def _storage(storage: StorageConfig, environ: Mapping[str, str]) -> StorageConfig:
     if storage.type == "postgresql":
         url = variable(environ, "PG_CONNECTION_URL")
-        given = {"path": str(copy_folder(environ)), **storage.settings}
-        return replace(storage, settings=given if url is None else {**given, "connection_url": url[1]})
+        return storage if url is None else replace(storage, settings={**storage.settings, "connection_url": url[1]})
     if storage.raft is None:
         return storage
     changes: dict[str, Any] = {}
@@ -97,18 +92,6 @@ def _storage(storage: StorageConfig, environ: Mapping[str, str]) -> StorageConfi
             raise ConfigInvalid(f"{join[0]}: {error.reason}") from None
     raft: RaftConfig = replace(storage.raft, **changes)
     return replace(storage, raft=raft)
-
-
-def copy_folder(environ: Mapping[str, str]) -> Path:
-    """Where a node keeps its copy of a database if nothing is said: as systemd or a container gives it, else anywhere.
-
-    The last is for one node on a machine; what is there when the machine starts again is not needed.
-    """
-    if state := environ.get("STATE_DIRECTORY", "").partition(":")[0]:
-        return Path(state)
-    if os.access(_CONTAINER_FOLDER, os.W_OK | os.X_OK):
-        return _CONTAINER_FOLDER
-    return Path(tempfile.gettempdir()) / f"strongroom-{os.getuid()}"
 
 
 def _seals(seals: tuple[SealConfig, ...], kind: str) -> tuple[SealConfig, ...]:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from strongroom_node.config import availability, values
 from strongroom_node.config.addresses import AddressInvalid, expand_template
+from strongroom_node.config.copy_folder import with_copy_folder
 from strongroom_node.config.decode import decode, stanzas
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.listener import ListenerConfig, decode_listener
@@ -104,6 +105,7 @@ def _finished(state: _Merge, base: ServerConfig, environ: Mapping[str, str], *, 
     passed_over = {"log_level"} if is_reload and "log_level" in state.given else set()
     config = _with_lease_ttls(_with_addresses(apply_environment(config, environ, passed_over)), state.given)
     _check(config)
+    config = with_copy_folder(config, environ)
     state.notices += notices_of(config, state.given)
     return Loaded(config, tuple(state.notices), state.given)
 

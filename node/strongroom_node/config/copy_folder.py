@@ -1,0 +1,73 @@
+"""Choose the folder of a node whose `storage "postgresql"` has no `path`."""
+
+import fcntl
+import hashlib
+import os
+import tempfile
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from strongroom_node.config.schema import ServerConfig
+from strongroom_storage.conninfo import ConninfoInvalid, parse_parameters
+from strongroom_storage.files import replace_file
+
+_CONTAINER_FOLDER: Final = Path("/vault/data")
+_OWNER_FILE: Final = "owner"
+_LOCK_FILE: Final = "postgresql/lock"
+
+
+def with_copy_folder(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
+    """Return the configuration with the default `path` filled in. Nothing is created."""
+    storage = config.storage
+    if storage is None or storage.type != "postgresql" or "path" in storage.settings:
+        return config
+    settings = {**storage.settings, "path": str(_choose_folder(config, environ))}
+    return replace(config, storage=replace(storage, settings=settings))
+
+
+def claim_folder(folder: Path, config: ServerConfig) -> None:
+    """Record that this node uses the folder of earlier releases, so that no other node picks it while it is stopped."""
+    if folder == _locate_legacy_folder():
+        replace_file(folder / _OWNER_FILE, _hash_node(config).encode())
+
+
+def _choose_folder(config: ServerConfig, environ: Mapping[str, str]) -> Path:
+    if state := environ.get("STATE_DIRECTORY", "").partition(":")[0]:
+        return Path(state)
+    if os.access(_CONTAINER_FOLDER, os.W_OK | os.X_OK):
+        return _CONTAINER_FOLDER
+    legacy, node = _locate_legacy_folder(), _hash_node(config)
+    own = legacy.with_name(f"{legacy.name}-{node}")
+    # The legacy folder may hold undelivered audit records, so the first node that finds it free keeps it.
+    return legacy if not own.exists() and _is_available(legacy, node) else own
+
+
+def _locate_legacy_folder() -> Path:
+    return Path(tempfile.gettempdir()) / f"strongroom-{os.getuid()}"
+
+
+def _hash_node(config: ServerConfig) -> str:
+    """Identify a node by its database and its listener. The password is left out, because it changes."""
+    settings = {} if config.storage is None else config.storage.settings
+    try:
+        parameters = parse_parameters(settings.get("connection_url", ""), double_quotes=True)
+    except ConninfoInvalid:  # opening the storage reports it
+        parameters = {}
+    database = [parameters.get(name, "") for name in ("host", "port", "dbname", "service")]
+    listener = next((each.address for each in config.listeners if each.type == "tcp"), "")
+    return hashlib.sha256(repr([*database, settings.get("table", ""), listener]).encode()).hexdigest()[:12]
+
+
+def _is_available(folder: Path, node: str) -> bool:
+    """Return whether a folder exists and is claimed by `node`, or is neither claimed nor open in another process."""
+    try:
+        if (folder / _OWNER_FILE).exists():
+            return (folder / _OWNER_FILE).read_bytes() == node.encode()
+        if (folder / _LOCK_FILE).exists():
+            with (folder / _LOCK_FILE).open("rb") as lock:
+                fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        return folder.is_dir()
+    except OSError:
+        return False
