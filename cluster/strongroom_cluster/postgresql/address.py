@@ -1,83 +1,91 @@
-"""Connection URLs as operators write them for Vault, taken apart for the driver. Pure."""
+"""Turn the storage's `connection_url` and libpq's environment variables into arguments for the driver."""
 
-import re
-import shlex
+import configparser
+import os
+from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
-from urllib.parse import parse_qsl, quote, unquote, urlencode
+from urllib.parse import quote, urlencode
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.ports import read_port
+from strongroom_cluster.postgresql.tls import SystemTLS, needs_system_cas
+from strongroom_storage.conninfo import SYSTEM_CAS, Conninfo, ConninfoInvalid, parse_parameters, resolve_parameters
 
-PORT: Final = 5432
-
-# What drivers of other languages keep for themselves; the server would refuse them as settings of its own.
-_OF_OTHER_DRIVERS: Final = frozenset({
-    "binary_parameters", "connect_timeout", "default_query_exec_mode", "description_cache_capacity",
-    "fallback_application_name", "gssencmode", "keepalives", "keepalives_count", "keepalives_idle",
-    "keepalives_interval", "load_balance_hosts", "pool_max_conns", "prefer_simple_protocol",
-    "statement_cache_capacity", "statement_cache_mode", "target_session_attrs", "tcp_user_timeout",
-})  # fmt: skip
-_LEFT_OUT: Final = _OF_OTHER_DRIVERS | {"host", "port"}
-_URL: Final = re.compile(r"(?:postgres|postgresql)://([^/?]*)(/[^?]*)?(?:\?(.*))?", re.DOTALL)
+_VARIABLES: Final = {
+    "PGDATABASE": "dbname",
+    "PGHOST": "host",
+    "PGPASSWORD": "password",
+    "PGPORT": "port",
+    "PGSERVICE": "service",
+    "PGSERVICEFILE": "servicefile",
+    "PGSSLCERT": "sslcert",
+    "PGSSLCRL": "sslcrl",
+    "PGSSLKEY": "sslkey",
+    "PGSSLMAXPROTOCOLVERSION": "ssl_max_protocol_version",
+    "PGSSLMINPROTOCOLVERSION": "ssl_min_protocol_version",
+    "PGSSLMODE": "sslmode",
+    "PGSSLROOTCERT": "sslrootcert",
+    "PGUSER": "user",
+}
 
 
 class AddressInvalid(ClusterError):
-    """A connection URL cannot be read. The message holds nothing of it, for it may have a password."""
+    """A connection URL cannot be used. The message repeats none of its values, since one may be a password."""
 
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """A database: its URL without other drivers' settings, and the servers that may have it, in order."""
+    """A database: the servers that may have it, in order, and a URL for the driver with all other parameters."""
 
     url: str = field(repr=False)
     servers: tuple[tuple[str, int], ...]
+    system_tls: SystemTLS | None = None
+    """Set if the system's CAs verify the server, which the driver cannot be told in a URL."""
 
 
-def read_address(text: str) -> Address:
-    """Read `postgres://user:password@host:port,host:port/name?...`, or `host=... user=...`. Raises AddressInvalid."""
-    if "://" not in text:
-        text = _from_words(text)
-    parts = _URL.fullmatch(text)
-    if parts is None:
-        raise AddressInvalid("connection_url must begin with postgres:// or postgresql://")
-    place, path, query = parts.groups(default="")
+def read_address(text: str, environ: Mapping[str, str] = os.environ) -> Address:
+    """Parse a connection string. Raises AddressInvalid.
+
+    As in libpq, a missing parameter comes from the service file, else from the environment.
+    """
+    defaults = {name: environ[variable] for variable, name in _VARIABLES.items() if environ.get(variable)}
     try:
-        options = parse_qsl(query, keep_blank_values=True, strict_parsing=bool(query))
-    except ValueError as error:
-        raise AddressInvalid("connection_url cannot be read: what follows the ? is no list of name=value") from error
-    given = dict(options)
-    login, _, hosts = place.rpartition("@")
-    servers = _servers(unquote(hosts) or given.get("host", "") or "localhost", given.get("port", ""))
-    kept = urlencode([each for each in options if each[0] not in _LEFT_OUT], quote_via=quote)
-    return Address(f"postgresql://{login and login + '@'}{path}{kept and '?' + kept}", servers)
-
-
-def _from_words(text: str) -> str:
-    """A URL of `name=value` words, as libpq takes them."""
+        parameters = parse_parameters(text, strict=True, double_quotes=True)
+        info = resolve_parameters(defaults | _read_service(defaults | parameters) | parameters, strict=True)
+    except ConninfoInvalid as error:
+        raise AddressInvalid(str(error)) from error
+    if info.unsupported:
+        raise AddressInvalid(info.unsupported)
+    _require_files(info)
     try:
-        words = [word.partition("=") for word in shlex.split(text)]
-    except ValueError:
-        words = []
-    if not words or not all(equals and name for name, equals, _ in words):
-        raise AddressInvalid("connection_url is neither a URL nor a list of name=value")
-    return "postgresql://?" + urlencode([(name, value) for name, _, value in words], quote_via=quote)
+        system_tls = SystemTLS(info) if needs_system_cas(info) else None
+    except (OSError, ValueError) as error:
+        raise AddressInvalid(f"the TLS parameters of connection_url cannot be used: {error}") from error
+    login = {"user": info.user, "password": info.password, "dbname": info.dbname, "sslmode": info.sslmode}
+    query = {**login, **info.options, **info.settings, "service": "", "servicefile": ""}
+    url = "postgresql://?" + urlencode({name: value for name, value in query.items() if value}, quote_via=quote)
+    return Address(url, info.hosts, system_tls)
 
 
-def _servers(hosts: str, ports: str) -> tuple[tuple[str, int], ...]:
-    """The servers of a list of hosts; a port of its own counts more than the list of ports. Raises AddressInvalid."""
-    names = hosts.split(",")
-    listed = ports.split(",") if ports else [str(PORT)]
-    listed = listed * len(names) if len(listed) == 1 else listed
-    if len(listed) != len(names):
-        raise AddressInvalid("connection_url names more hosts than ports, or fewer")
-    found = []
-    for name, port in zip(names, listed, strict=True):
-        host, separator, own = name.rpartition(":")
-        if not separator or name.endswith("]") or name.startswith("/"):
-            host, own = name, port
-        number = read_port(own)
-        if not number:
-            raise AddressInvalid("connection_url has a port that is no number from 1 to 65535")
-        found.append((host.strip("[]"), number))
-    return tuple(found)
+def _read_service(parameters: Mapping[str, str]) -> dict[str, str]:
+    """Read the parameters of the `service` that is named, if one is. Raises AddressInvalid."""
+    if "service" not in parameters:
+        return {}
+    file = os.path.expanduser(parameters.get("servicefile", "~/.pg_service.conf"))  # noqa: PTH111 -- never raises
+    services = configparser.ConfigParser(interpolation=None)
+    try:
+        services.read(file, encoding="utf-8")
+        return dict(services[parameters["service"]])
+    except (configparser.Error, UnicodeDecodeError, KeyError):  # their messages quote lines of the file
+        raise AddressInvalid(f"{file} is malformed, or lacks the service that is named") from None
+
+
+def _require_files(info: Conninfo) -> None:
+    """Name a missing certificate file, which the driver would report without its name. Raises AddressInvalid."""
+    if info.sslmode not in {"require", "verify-ca", "verify-full"}:
+        return
+    for name in ("sslrootcert", "sslcert"):
+        file = info.options.get(name, SYSTEM_CAS)
+        if file != SYSTEM_CAS and not Path(file).exists():
+            raise AddressInvalid(f"{name} of connection_url names a file that does not exist")

@@ -1,23 +1,36 @@
 """The database as a node reaches it: whichever of its servers takes writes, and only if it fits the node's copy."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Collection
 from pathlib import Path
 from typing import Final
 
+import asyncpg
 import structlog
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import NEWEST
+from strongroom_cluster.formats import NEWEST, OLDEST
 from strongroom_cluster.postgresql.address import Address
 from strongroom_cluster.postgresql.decision import Extent, Place, foreign
-from strongroom_cluster.postgresql.schema import Statements
-from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused, Session, connect
+from strongroom_cluster.postgresql.durability import find_risks
+from strongroom_cluster.postgresql.schema import statements
+from strongroom_cluster.postgresql.session import (
+    DatabaseAway,
+    DatabaseRefused,
+    PoolerUnsupported,
+    Session,
+    connect,
+    require_session_mode,
+)
 from strongroom_storage.crypto.entropy import random_bytes
 
 _log = structlog.get_logger("strongroom.postgresql")
 
 RETRY_SECONDS: Final = 0.05
+# The backoff at startup is OpenBao's, so that a `max_connect_retries` waits about as long.
+BACKOFF_SECONDS_MIN: Final = 0.015
+BACKOFF_SECONDS_MAX: Final = 5.0
+_BACKOFF_FACTOR: Final = 1.5
 _LOCK: Final = 0x5354524F4E47  # "STRONG": of whoever makes the tables
 
 TWIN_SECONDS: Final = 15.0
@@ -31,12 +44,15 @@ class CopyForeign(ClusterError):
 class Database:
     """Opens sessions of the node `node_id`. `place` is the end of its copy, which lies in `folder`."""
 
-    def __init__(
-        self, address: Address, statements: Statements, place: Callable[[], Place], folder: Path, node_id: str
-    ) -> None:
-        self.statements = statements
+    def __init__(self, address: Address, table: str, place: Callable[[], Place], folder: Path, node_id: str) -> None:
+        """`table` is the prefix of the tables' names. Raises NameInvalid."""
+        self.statements = statements(table)
+        """Usable once `create` has found the schema."""
+        self.format = OLDEST
+        """The newest format that all nodes read, as last seen. It never goes down."""
         self.history = ""
         self._address = address
+        self._table = table
         self._place = place
         self._folder = folder
         self._node_id = node_id
@@ -46,17 +62,28 @@ class Database:
         self.knows_place = True
         """Whether the database still had the entry that this node's copy ended with when a session was opened last."""
         self._warned: set[str] = set()
+        self._probed: set[tuple[str, int]] = set()  # servers that are known to be in session mode
+        self._has_standbys = False
 
     async def open(self) -> Session:
-        """A session that has shown that it can commit. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
+        """Open a session that has shown that it can commit. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
+        return await self._connect(self._check)
+
+    async def _connect(self, check: Callable[[Session], Awaitable[None]] | None = None) -> Session:
+        """Open a session with the first server that takes writes and passes `check`."""
         servers = self._address.servers
         failures: list[ClusterError] = []
+        start = self._first
         for number in range(len(servers)):
-            at = (self._first + number) % len(servers)
+            at = (start + number) % len(servers)
             try:
+                if servers[at] not in self._probed:
+                    await require_session_mode(self._address, servers[at], self._name)
+                    self._probed.add(servers[at])
                 session = await connect(self._address, servers[at], self._name)
                 try:
-                    await self._check(session)
+                    if check is not None:
+                        await check(session)
                 except BaseException:
                     session.end()
                     raise
@@ -65,34 +92,84 @@ class Database:
             else:
                 self._first = at
                 return session
-        self._first = (self._first + 1) % len(servers)
-        kind = DatabaseRefused if all(isinstance(error, DatabaseRefused) for error in failures) else DatabaseAway
-        raise kind("; ".join(str(error) for error in failures)) from failures[-1]
+        self._first = (start + 1) % len(servers)
+        kinds = (kind for kind in (PoolerUnsupported, DatabaseRefused) if all(isinstance(e, kind) for e in failures))
+        raise next(kinds, DatabaseAway)("; ".join(str(error) for error in failures)) from failures[-1]
 
-    async def reopen(self, seconds: float) -> Session:
-        """The same, tried again and again for so long."""
-        loop = asyncio.get_running_loop()
-        deadline = loop.time() + seconds
+    async def _connect_with_retries(self, retries_max: int) -> Session:
+        """Wait for a database that may still be starting, or creating the role; 0 retries mean no limit."""
+        retries, delay = 0, BACKOFF_SECONDS_MIN
         while True:
             try:
-                return await self.open()
-            except (DatabaseAway, DatabaseRefused):
-                if loop.time() >= deadline:
+                return await self._connect()
+            except (DatabaseAway, DatabaseRefused) as error:
+                retries += 1
+                if isinstance(error, PoolerUnsupported) or 0 < retries_max < retries:
                     raise
-            await asyncio.sleep(RETRY_SECONDS)
+                _log.warning("waiting for the database", reason=str(error), retry=retries, retries_max=retries_max)
+            await asyncio.sleep(delay)
+            delay = min(delay * _BACKOFF_FACTOR, BACKOFF_SECONDS_MAX)
 
-    async def create(self, *, may_create: bool) -> None:
-        """Make the tables unless they are there. Raises DatabaseAway or DatabaseRefused."""
-        session = await connect(self._address, self._address.servers[self._first], self._name)
+    async def create(self, *, may_create: bool, retries_max: int) -> None:
+        """Find the tables on the role's search path, or create them in its first schema.
+
+        Raises DatabaseAway or DatabaseRefused.
+        """
+        session = await self._connect_with_retries(retries_max)
         try:
-            if (await session.ask(self.statements.exists))[0][0]:
-                return
-            if not may_create:
-                raise DatabaseRefused("the tables are not there, and skip_create_table forbids to make them")
-            await session.make(self.statements.exists, self.statements.create, _LOCK)
-            _log.info("tables made", server=session.server)
+            find = self.statements.find_schema
+            if not (rows := await session.ask(find, session.schemas)):
+                if not may_create:
+                    raise DatabaseRefused("the tables are not there, and skip_create_table forbids to make them")
+                if not session.schemas:
+                    raise DatabaseRefused("the search_path has no schema that this role may use for the tables")
+                script = statements(self._table, session.schemas[0]).create
+                await session.create_once(_LOCK, script, find, session.schemas)
+                _log.info("tables made", server=session.server)
+                rows = await session.ask(find, session.schemas)
+            self.statements = statements(self._table, rows[0][0])
         finally:
             session.end()
+
+    async def read(self, session: Session, query: str, proving_query: str, *arguments: object) -> list[asyncpg.Record]:
+        """Run a query that returns the lead, with proof that the server is still the primary where that is possible.
+
+        `proving_query` runs instead if the server has synchronous standbys, which it may get at any time.
+        Raises DatabaseAway, DatabaseRefused or CopyForeign.
+        """
+        rows = [] if self._has_standbys else await session.ask(query, *arguments)
+        if not rows or rows[0]["standbys"]:
+            rows = await self._prove(session, proving_query, *arguments)
+        self._has_standbys = bool(rows[0]["standbys"])
+        self.note_format(rows[0]["format"])
+        return rows
+
+    async def _prove(self, session: Session, query: str, *arguments: object) -> list[asyncpg.Record]:
+        try:
+            return await session.ask(query, *arguments)
+        except DatabaseRefused as error:
+            self._has_standbys = False  # the operator may remove them instead of granting the privilege
+            self._warn(f"reads fail, since with synchronous standbys they must commit (see grants.sql): {error}")
+            raise
+
+    async def raise_format(self, term: int, node_ids: Collection[str]) -> None:
+        """Put this program's format in force if all `node_ids` are connected, and all connected nodes read it.
+
+        `term` is the one in which this node leads. Raises DatabaseAway, DatabaseRefused or CopyForeign.
+        """
+        session = await self.open()
+        try:
+            if await session.ask(self.statements.raise_format, term, NEWEST, list(node_ids)):
+                self.note_format(NEWEST)
+                _log.info("format raised, older versions cannot use this database any more", format=NEWEST)
+        finally:
+            session.end()
+
+    def note_format(self, number: int) -> None:
+        """Record the format that a query returned. Raises CopyForeign if this program cannot read it."""
+        if number > NEWEST:
+            raise CopyForeign(f"the database has format {number}; this program knows {NEWEST}: use a newer one")
+        self.format = max(self.format, number)
 
     async def claim_name(self, address: str) -> None:
         """See that no other node is connected under this one's id; `address` is where others reach this one.
@@ -117,21 +194,17 @@ class Database:
     async def _check(self, session: Session) -> None:
         """Compare the database with this node's copy. Raises CopyForeign."""
         place = self._place()
-        row = (await session.ask(self.statements.prepare, place.index, self._node_id, self._process))[0]
-        if row["format"] > NEWEST:
-            raise CopyForeign(f"the database has format {row['format']}; this program knows {NEWEST}: use a newer one")
+        row = (await session.ask(self.statements.prepare, place.index, self._node_id, self._process, NEWEST))[0]
+        if row["standbys"]:
+            await self._prove(session, self.statements.prove)
+        self.note_format(row["format"])
         reason = foreign(place, Extent(row["history"], row["last_index"], row["term"]), str(self._folder))
         if reason:
             raise CopyForeign(reason)
         self.history = row["history"]
         self.knows_place = not place.index or row["term"] is not None
-        if row["fsync"] != "on":
-            self._warn("the database runs with fsync = off: a power cut loses or damages what was acknowledged")
-        if "ANY" in row["standbys"].upper():
-            self._warn(
-                "synchronous_standby_names has a quorum (ANY): after a failover an old primary may answer reads from"
-                " the past, unless something stops it"
-            )
+        for risk in find_risks(row["fsync"], row["standbys"], len(self._address.servers)):
+            self._warn(risk)
 
     def _warn(self, reason: str) -> None:
         if reason not in self._warned:

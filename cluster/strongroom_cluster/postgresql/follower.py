@@ -61,17 +61,23 @@ class Follower:
         Raises DatabaseAway, DatabaseRefused or CopyForeign.
         """
         session = await self._open()
-        return _sight((await session.ask(self._database.statements.look, proves))[0])
+        queries = self._database.statements
+        if proves:
+            return _sight((await self._database.read(session, queries.look, queries.look_and_prove))[0])
+        row = (await session.ask(queries.look))[0]
+        self._database.note_format(row["format"])
+        return _sight(row)
 
     async def follow(self) -> Sight:
         """Apply all that was in the log at the call. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
         end = 0
         while True:
             session = await self._open()
-            rows = await session.ask(self._database.statements.fetch, self._copy.machine.applied_index)
+            queries, before = self._database.statements, self._copy.machine.applied_index
+            rows = await self._database.read(session, queries.fetch, queries.fetch_and_prove, before)
             seen = _sight(rows[0])
             end = end or seen.last_index
-            before = self._copy.machine.applied_index
+            before = self._copy.machine.applied_index  # a restored state may have been loaded meanwhile
             for row in rows if self._fits else ():
                 if row["index"] != self._copy.machine.applied_index + 1:
                     break

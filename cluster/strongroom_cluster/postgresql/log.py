@@ -1,7 +1,7 @@
 """The ordered log of a cluster whose entries a database keeps: follows, takes the lead, appends."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 from typing import Final
 
@@ -62,12 +62,13 @@ class PostgresqlLog:
         self.leader_address = ""
         self.followed = 0
         """A term of the lead that another node holds, as this one has seen it last; 0 if nobody is known to lead."""
-        self.members = Members()
+        self.addresses: Mapping[str, str] = {}
         """The nodes and their addresses, as whoever can read the store has said last."""
         self.may_try: Callable[[], bool] = lambda: True
         """Whether this node may try to lead; others may have a say in that. It loses no lead by it."""
         self.reads_refused = 0
         """Because the database did not answer."""
+        self._database = database
         self._copy = copy
         self._lead = lead
         self._node_id = node_id
@@ -99,6 +100,11 @@ class PostgresqlLog:
     def lead(self) -> int:
         """The term since which this node is active without a break, 0 if it is not."""
         return self._lead.since if self.is_active else 0
+
+    @property
+    def members(self) -> Members:
+        """The nodes, and the newest format that all of them read."""
+        return Members(self.addresses, format=self._database.format)
 
     @property
     def is_behind(self) -> bool:
@@ -146,6 +152,14 @@ class PostgresqlLog:
         if not self.is_active:
             raise ProposalRefused("this node is not active")
         return await self._appends.restore(state)
+
+    async def raise_format(self, node_ids: Collection[str]) -> None:
+        """Put this program's format in force, if this node leads and `node_ids` and all others read it.
+
+        Raises DatabaseAway, DatabaseRefused or CopyForeign.
+        """
+        if self.is_active:
+            await self._database.raise_format(self._lead.term, node_ids)
 
     async def read_index(self) -> int:
         """An index that is applied here and not older than anything acknowledged before the call.

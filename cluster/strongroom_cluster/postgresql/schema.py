@@ -1,4 +1,8 @@
-"""The tables, and every statement on them. A node asks for nothing else."""
+"""The tables, and every statement on them.
+
+Sessions run with `search_path = pg_catalog, pg_temp`, so that no other user's function or operator can shadow a
+built-in one. Tables are therefore named with their schema.
+"""
 
 # ruff: noqa: S608 -- the only texts put in are names of tables, quoted
 
@@ -54,11 +58,15 @@ class Statements:
     """Every statement, with the names of the tables in it; see `statements`."""
 
     create: str
-    exists: str
+    find_schema: str
     prepare: str
     twins: str
+    prove: str
     look: str
+    look_and_prove: str
     fetch: str
+    fetch_and_prove: str
+    raise_format: str
     take: str
     append: str
     renew: str
@@ -76,11 +84,9 @@ class Statements:
     drop_parts: str
 
 
-# A committing read: where a standby has to confirm commits, an old primary cannot answer it any more.
-_PROOF: Final = (
-    "CASE WHEN current_setting('synchronous_standby_names') <> ''"
-    " THEN pg_logical_emit_message(true, 'strongroom', '') END"
-)
+# A committing read: where a standby has to confirm commits, an old primary cannot answer it any more. PostgreSQL checks
+# the privilege for the function even in a branch that is not taken, so statements come with and without it.
+_PROOF: Final = "pg_logical_emit_message(true, 'strongroom', '')"
 _CONNECTED: Final = (
     "EXISTS (SELECT FROM pg_stat_get_activity(nullif({row}.backend, 0)) AS s WHERE {row}.backend <> 0"
     " AND (s.backend_start IS NULL OR s.backend_start = {row}.started))"
@@ -89,7 +95,13 @@ _LAST: Final = "greatest((SELECT max(index) FROM {log}), (SELECT max(index) FROM
 _SEEN: Final = (
     "l.term, l.holder, l.address, extract(epoch FROM clock_timestamp() - l.renewed)::float8 AS silence_seconds, "
     + _CONNECTED.format(row="l")
-    + f" AS is_connected, {_LAST} AS last_index"
+    + f" AS is_connected, {_LAST} AS last_index, l.format, current_setting('synchronous_standby_names') AS standbys"
+)
+_ENTRIES: Final = (
+    "e.index, e.term AS entry_term, e.data FROM {lead} AS l"
+    " LEFT JOIN (SELECT *, sum(octet_length(data)) OVER (ORDER BY index) - octet_length(data) AS before"
+    f" FROM (SELECT * FROM {{log}} WHERE index > $1 ORDER BY index LIMIT {ENTRIES_MAX}) AS f) AS e"
+    f" ON e.before < {FETCH_BYTES_MAX} ORDER BY e.index"
 )
 _OWN_SESSION: Final = (
     "renewed = clock_timestamp(), backend = pg_backend_pid(),"
@@ -97,7 +109,14 @@ _OWN_SESSION: Final = (
 )
 _HELD: Final = "SELECT FROM {lead} WHERE term = $1"
 # Each session has a shared lock of two numbers: one for the cluster and the node's id, the other for the process.
-_NODE: Final = "hashtext(l.history || $2::text)"
+_NODE: Final = "hashtext(l.history || {})"
+# A second shared lock, of one number, has this class ("STRO") in its upper half and the newest format that the
+# session's program reads in its lower half. The first release with this storage takes none, and reads format 2.
+_FORMAT_CLASS: Final = 0x5354524F
+_LOCKS: Final = (
+    "SELECT pid, classid::bigint, objid::bigint, objsubid FROM pg_locks WHERE locktype = 'advisory'"
+    " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+)
 # Terms grow by a random step: of two histories that part, as when a replica takes over that lacks something, none has
 # a term of the other, and a copy of one is known not to fit the other.
 _NEXT_TERM: Final = "term + 1 + floor(random() * 1000000)::bigint"
@@ -105,29 +124,39 @@ _NEXT_TERM: Final = "term + 1 + floor(random() * 1000000)::bigint"
 
 _TEMPLATES: Final = Statements(
     create=_TABLES.replace("{format}", str(NEWEST)),
-    exists=(
-        "SELECT EXISTS (SELECT FROM pg_tables WHERE schemaname = ANY (current_schemas(false)) AND tablename = {name})"
+    find_schema=(
+        "SELECT schemaname::text FROM pg_tables WHERE tablename = {name} AND schemaname = ANY ($1::text[])"
+        " ORDER BY array_position($1::text[], schemaname::text) LIMIT 1"
     ),
     prepare=(
         "SELECT l.history::text, l.format, "
         + _LAST
         + " AS last_index, coalesce((SELECT term FROM {log} WHERE index = $1),"
         " (SELECT max(term) FROM {states} WHERE index = $1)) AS term, current_setting('fsync') AS fsync,"
-        " current_setting('synchronous_standby_names') AS standbys, " + _PROOF + " AS proof,"
-        f" pg_advisory_lock_shared({_NODE}, $3::int) AS marked FROM {{lead}} AS l"
+        " current_setting('synchronous_standby_names') AS standbys,"
+        f" pg_advisory_lock_shared({_FORMAT_CLASS << 32} + $4::int) AS format_lock,"
+        f" pg_advisory_lock_shared({_NODE.format('$2::text')}, $3::int) AS node_lock FROM {{lead}} AS l"
     ),
     twins=(
-        "SELECT host((SELECT client_addr FROM pg_stat_get_activity(k.pid))) AS host FROM {lead} AS l, pg_locks AS k"
-        " WHERE k.locktype = 'advisory' AND k.objsubid = 2 AND k.objid <> $1::bigint::oid"
-        f" AND k.classid = ({_NODE}::bigint & 4294967295)::oid"
-        " AND k.database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+        "SELECT host((SELECT client_addr FROM pg_stat_get_activity(k.pid))) AS host"
+        f" FROM {{lead}} AS l, ({_LOCKS}) AS k"
+        f" WHERE k.objsubid = 2 AND k.objid <> $1::bigint AND k.classid = {_NODE.format('$2::text')} & 4294967295"
     ),
-    look=f"SELECT {_SEEN}, CASE WHEN $1::bool THEN ({_PROOF}) END AS proof FROM {{lead}} AS l",
-    fetch=(
-        f"SELECT {_SEEN}, (SELECT {_PROOF}) AS proof, e.index, e.term AS entry_term, e.data FROM {{lead}} AS l"
-        " LEFT JOIN (SELECT *, sum(octet_length(data)) OVER (ORDER BY index) - octet_length(data) AS before"
-        f" FROM (SELECT * FROM {{log}} WHERE index > $1 ORDER BY index LIMIT {ENTRIES_MAX}) AS f) AS e"
-        f" ON e.before < {FETCH_BYTES_MAX} ORDER BY e.index"
+    prove=f"SELECT {_PROOF}",
+    look=f"SELECT {_SEEN} FROM {{lead}} AS l",
+    look_and_prove=f"SELECT {_SEEN}, {_PROOF} AS proof FROM {{lead}} AS l",
+    fetch=f"SELECT {_SEEN}, {_ENTRIES}",
+    fetch_and_prove=f"SELECT {_SEEN}, (SELECT {_PROOF}) AS proof, {_ENTRIES}",
+    # Each known node must be connected, and no session of any node may lack the lock of the format: sealed nodes are
+    # known to nobody, but follow the log.
+    raise_format=(
+        f"WITH k AS ({_LOCKS}) UPDATE {{lead}} AS l SET format = $2::int WHERE term = $1 AND format < $2::int"
+        " AND NOT EXISTS (SELECT FROM unnest($3::text[]) AS node WHERE NOT EXISTS"
+        f" (SELECT FROM k WHERE objsubid = 2 AND classid = {_NODE.format('node')} & 4294967295))"
+        " AND NOT EXISTS (SELECT FROM pg_stat_activity AS s WHERE s.datname = current_database()"
+        " AND starts_with(s.application_name, 'strongroom ') AND NOT EXISTS (SELECT FROM k"
+        f" WHERE k.pid = s.pid AND objsubid = 1 AND classid = {_FORMAT_CLASS} AND objid >= $2::int))"
+        " RETURNING format"
     ),
     take=(
         f"UPDATE {{lead}} AS l SET term = {_NEXT_TERM}, holder = $2, address = $3, {_OWN_SESSION}"
@@ -175,11 +204,12 @@ _TEMPLATES: Final = Statements(
 )
 
 
-def statements(prefix: str) -> Statements:
-    """The statements for tables whose names begin with `prefix`. Raises NameInvalid."""
+def statements(prefix: str, schema: str = "") -> Statements:
+    """Build the statements for the tables in `schema` whose names begin with `prefix`. Raises NameInvalid."""
     if not prefix.isprintable() or not 0 < len(prefix.encode()) <= NAME_BYTES_MAX:
         raise NameInvalid(f"table must have 1 to {NAME_BYTES_MAX} bytes, all of them printable")
-    names = {name: quoted(f"{prefix}_{name}") for name in ("lead", "log", "states", "state")}
+    qualifier = f"{quoted(schema)}." if schema else ""
+    names = {name: qualifier + quoted(f"{prefix}_{name}") for name in ("lead", "log", "states", "state")}
     texts = {
         field.name: getattr(_TEMPLATES, field.name).format(name=literal(f"{prefix}_lead"), **names)
         for field in fields(Statements)

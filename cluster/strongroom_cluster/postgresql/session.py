@@ -31,6 +31,11 @@ _SETTINGS: Final = {
     "tcp_keepalives_count": "3",
     "jit": "off",
 }
+# The first query of a session runs under the role's search path, so it names everything with its schema.
+_SEARCH_PATH: Final = "SELECT pg_catalog.current_schemas(false)::pg_catalog.text[]"
+_PIN_SEARCH_PATH: Final = "SET search_path = pg_catalog, pg_temp"
+_BACKEND: Final = "SELECT pg_catalog.pg_backend_pid()"
+_PROBE_ORDER: Final = (0, 0, 1, 1, 0, 1, 0)
 _SET: Final = (
     "SELECT set_config(s.name, v.value, false) FROM pg_settings AS s"
     " JOIN unnest($1::text[], $2::text[]) AS v(name, value) ON v.name = s.name"
@@ -53,11 +58,17 @@ class DatabaseRefused(ClusterError):
         self.is_full = is_full
 
 
+class PoolerUnsupported(DatabaseRefused):
+    """A connection pooler shares backends between clients. Retrying cannot help."""
+
+
 class Session:
     """One connection, for one task at a time. After `DatabaseAway` it is over."""
 
     def __init__(self, connection: "asyncpg.Connection[Any]", server: str) -> None:
         self.server = server
+        self.schemas: list[str] = []
+        """The search path that the role or the URL gave the session, before it was pinned."""
         self._connection = connection
         self._warning = ""
         connection.add_log_listener(self._note)
@@ -66,6 +77,11 @@ class Session:
     def is_open(self) -> bool:
         """Whether anything can be asked."""
         return not self._connection.is_closed()
+
+    @property
+    def announced_pid(self) -> int:
+        """The backend's process ID as sent at login. A pooler makes one up."""
+        return int(self._connection.get_server_pid())
 
     async def ask(self, query: str, *arguments: object, seconds: float = ANSWER_SECONDS_MAX) -> "list[asyncpg.Record]":
         """The rows of an answer. Raises DatabaseAway or DatabaseRefused.
@@ -95,12 +111,12 @@ class Session:
             raise DatabaseAway(f"{self.server}: {self._warning}")
         return rows
 
-    async def make(self, exists: str, create: str, lock: int) -> None:
-        """Run a script that makes something, unless another node did. Raises DatabaseAway or DatabaseRefused."""
+    async def create_once(self, lock: int, create: str, find: str, *arguments: object) -> None:
+        """Run the script `create` unless the query `find` returns a row. Raises DatabaseAway or DatabaseRefused."""
         try:
             async with asyncio.timeout(MAKE_SECONDS_MAX), self._connection.transaction():
                 await self._connection.execute("SELECT pg_advisory_xact_lock($1)", lock)
-                if not await self._connection.fetchval(exists):
+                if not await self._connection.fetch(find, *arguments):
                     await self._connection.execute(create)
         except (asyncpg.PostgresError, *_BROKEN) as error:
             self.end()
@@ -117,7 +133,43 @@ class Session:
 
 
 async def connect(address: Address, server: tuple[str, int], name: str) -> Session:
-    """A session with one server, which takes writes. Raises DatabaseAway or DatabaseRefused."""
+    """Open a session with one server, which must take writes. Raises DatabaseAway or DatabaseRefused."""
+    session = await _log_in(address, server, name, max_cached_statement_lifetime=0)
+    try:
+        session.schemas = (await session.ask(_SEARCH_PATH))[0][0]
+        await session.ask(_PIN_SEARCH_PATH)
+        await session.ask(_SET, list(_SETTINGS), list(_SETTINGS.values()))
+    except BaseException:
+        session.end()
+        raise
+    return session
+
+
+async def require_session_mode(address: Address, server: tuple[str, int], name: str) -> None:
+    """Check that each connection to a server keeps a backend to itself, as locks and settings need.
+
+    A pooler in transaction mode either reuses the backend that was released last, so that two clients see the same
+    one, or rotates them, so that one client sees several. The probe leaves no setting and no prepared statement on a
+    backend that other clients may get. Raises PoolerUnsupported, DatabaseAway or DatabaseRefused.
+    """
+    sessions: list[Session] = []
+    try:
+        sessions.append(await _log_in(address, server, name, statement_cache_size=0))
+        if (await sessions[0].ask(_BACKEND))[0][0] == sessions[0].announced_pid:
+            return
+        sessions.append(await _log_in(address, server, name, statement_cache_size=0))
+        pairs = {(client, (await sessions[client].ask(_BACKEND))[0][0]) for client in _PROBE_ORDER}
+    finally:
+        for session in sessions:
+            session.end()
+    if not len(pairs) == len({backend for _, backend in pairs}) == len(sessions):
+        raise PoolerUnsupported(
+            f"{sessions[0].server} is a connection pooler in transaction or statement mode: put it in session mode,"
+            " or connect to PostgreSQL directly"
+        )
+
+
+async def _log_in(address: Address, server: tuple[str, int], name: str, **driver_options: int) -> Session:
     host, port = server
     where = f"{host}:{port}"
     began = time.monotonic()
@@ -127,20 +179,17 @@ async def connect(address: Address, server: tuple[str, int], name: str) -> Sessi
                 address.url,
                 host=host,
                 port=port,
+                ssl=address.system_tls and address.system_tls.load_context(),
                 target_session_attrs="read-write",
                 server_settings={"application_name": name},
-                max_cached_statement_lifetime=0,
+                **driver_options,
             )
     except (asyncpg.InvalidAuthorizationSpecificationError, asyncpg.InvalidCatalogNameError) as error:
         raise DatabaseRefused(f"{where}: {error}") from error
     except TimeoutError as error:
         raise DatabaseAway(f"{where} does not answer within {time.monotonic() - began:.0f} s") from error
+    except asyncpg.TargetServerAttributeNotMatched as error:
+        raise DatabaseAway(f"{where} is read-only") from error
     except (asyncpg.PostgresError, *_BROKEN, ValueError) as error:
         raise DatabaseAway(f"{where}: {error}") from error
-    session = Session(connection, where)
-    try:
-        await session.ask(_SET, list(_SETTINGS), list(_SETTINGS.values()))
-    except BaseException:
-        session.end()
-        raise
-    return session
+    return Session(connection, where)

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import NEWEST
 from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, Handler, refuse
 from strongroom_cluster.group import GroupCommit
 from strongroom_cluster.peering import Peering
@@ -50,6 +49,8 @@ class PostgresqlSettings:
     database: Address = field(repr=False)
     table: str = "strongroom"
     may_create: bool = True
+    connect_retries_max: int = 1
+    """How often the first connection is retried; 0 for no limit."""
     log_bytes_min: int = LOG_BYTES_MIN
     trailing_entries: int = TRAILING_ENTRIES
 
@@ -76,7 +77,7 @@ class PostgresqlStore:
         self.backend = files.backend
         self.log = log
         self.group = GroupCommit(log, shortage=lambda: "the database has no space left")
-        self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= NEWEST)
+        self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= database.format)
         self.peering = Peering(settings.host, settings.port, None, answer, lambda _node: True)
         self.on_replaced = copy.on_replaced
         self.traces = copy.machine.traces
@@ -128,7 +129,9 @@ class PostgresqlStore:
     async def start(self) -> None:
         """Make the tables if there are none, and apply what the database holds. Raises StorageError."""
         try:
-            await self._database.create(may_create=self.settings.may_create)
+            await self._database.create(
+                may_create=self.settings.may_create, retries_max=self.settings.connect_retries_max
+            )
             await self._database.claim_name(self.settings.address)
             await self.log.start()
         except CopyForeign as error:
@@ -183,7 +186,7 @@ def open_postgresql_store(
     `on_failure` is called once if the node must stop, `answer` answers what other nodes forward.
     Raises StoreLocked, StoreDamaged, or NameInvalid for the name of the tables.
     """
-    texts = statements(settings.table)
+    statements(settings.table)  # reject a bad name before the folder is locked
     folder = Folder(path / FOLDER)
     try:
         backend = open_backend(folder)
@@ -191,7 +194,7 @@ def open_postgresql_store(
         folder.unlock()
         raise
     copy = Copy(backend)
-    database = Database(settings.database, texts, lambda: copy.place, folder.path, settings.node_id)
+    database = Database(settings.database, settings.table, lambda: copy.place, folder.path, settings.node_id)
     lead = Lead(database, settings.node_id, settings.address)
     states = States(database, lambda: lead.term)
     cleaning = Cleaning(database, copy, states, lambda: lead.term, settings.log_bytes_min, settings.trailing_entries)

@@ -11,9 +11,10 @@ import structlog
 from msgspec import msgpack
 
 from strongroom_cluster.changes import note_act
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.formats import NEWEST
 from strongroom_cluster.forwarding.outcome import Answer, Forwarded
 from strongroom_cluster.postgresql.store import PostgresqlStore
-from strongroom_cluster.raft.membership import Members
 from strongroom_node.core import status
 from strongroom_node.core.cluster_side import Loop
 from strongroom_node.core.founding import PRODUCT_VERSION
@@ -46,6 +47,8 @@ LEADER_SECONDS_MAX: Final = 5.0
 
 FOUNDING_SECONDS_MAX: Final = 60.0
 """How long a node may lead that has no keys yet."""
+
+FORMAT_INTERVAL_SECONDS: Final = 5.0
 
 FORGOTTEN_SECONDS: Final = 3600.0
 """A node that has been silent for so long is none of the cluster any more; if it comes back, it is one again."""
@@ -182,15 +185,24 @@ class PostgresqlSide:
         return {"cluster": self._keep_in_touch, "succession": self.succession.run, "readiness": self._readiness.run}
 
     def duties(self) -> Mapping[str, Loop]:
-        """Forget nodes that are gone, and save snapshots at their times."""
-        return {"roster": self._forget, "snapshots": self.auto_snapshots.run}
+        """Forget nodes that are gone, save snapshots at their times, and raise the format after an upgrade."""
+        return {"roster": self._forget, "snapshots": self.auto_snapshots.run, "format": self._raise_format}
+
+    async def _raise_format(self) -> None:
+        """Retry until all nodes are upgraded. A stopped node may return as an older version, so it blocks this."""
+        while self.log.members.format < NEWEST:
+            try:
+                await self.log.raise_format(self.roster.all())
+            except ClusterError as error:
+                _log.debug("format not raised", reason=str(error))
+            await asyncio.sleep(FORMAT_INTERVAL_SECONDS)
 
     async def _keep_in_touch(self) -> None:
         """Tell the active node of this one, and keep the certificate one of now."""
         while True:
             try:
                 self._certificate.renew()
-                self.log.members = self._members()
+                self.log.addresses = self._list_addresses()
                 told = self.authority.told(self._own)
                 if self.log.is_active:
                     await self.roster.note(self.node_id, told)
@@ -214,12 +226,12 @@ class PostgresqlSide:
     def _told(self) -> list[NodeRecord]:
         return list(self.roster.all().values())
 
-    def _members(self) -> Members:
-        """The nodes by their addresses; the active one leaves out who is silent."""
+    def _list_addresses(self) -> dict[str, str]:
+        """Return each node's cluster address; the active node leaves out those that are silent."""
         told = self.roster.all()
         if self.log.is_active:
             told = {node: record for node, record in told.items() if node == self.node_id or self._is_near(node)}
-        return Members({node: record.cluster_address.removeprefix("https://") for node, record in told.items()})
+        return {node: record.cluster_address.removeprefix("https://") for node, record in told.items()}
 
     def _is_near(self, node_id: str) -> bool:
         silence = self.roster.silence_seconds(node_id)

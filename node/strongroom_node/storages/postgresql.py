@@ -8,11 +8,14 @@ from pathlib import Path
 from tempfile import gettempdir
 from urllib.parse import urlsplit
 
+import structlog
+
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.joining import JoinRefused, require_address, require_node_id
 from strongroom_cluster.postgresql.address import read_address
 from strongroom_cluster.postgresql.store import PostgresqlSettings, open_postgresql_store
 from strongroom_node.config.addresses import split_address
+from strongroom_node.config.copy_folder import claim_folder
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.postgresql_side import PostgresqlSide
@@ -21,6 +24,9 @@ from strongroom_node.registration.lock import SESSION_SECONDS, SESSION_SECONDS_M
 from strongroom_node.server.membership import dialled, kept_node_id
 from strongroom_node.storages.registry import Opened, StorageType, Surroundings
 from strongroom_node.telemetry.metrics import own_hostname
+from strongroom_storage.errors import StoreLocked
+
+_log = structlog.get_logger("strongroom.postgresql")
 
 _WILDCARDS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 -- compared with, not bound
 
@@ -29,13 +35,23 @@ def _open(given: Surroundings) -> Opened:
     folder = given.folder
     if folder is None:
         raise ConfigInvalid('storage "postgresql" needs a path for its local copy')
-    if folder.parent == Path(gettempdir()):
+    is_temporary = folder.parent == Path(gettempdir())
+    if is_temporary:
         require_own(folder)
+        _log.warning(
+            "the audit spool is in a temporary directory, where undelivered records can be deleted: set `path` in"
+            ' storage "postgresql"',
+            path=str(folder),
+        )
     try:
         settings = _settings(given.config, kept_node_id(folder))
         store = open_postgresql_store(folder, settings, on_failure=given.on_failure, answer=given.answer)
+    except StoreLocked as error:
+        raise StoreLocked(f'{error}: give each node its own `path` in storage "postgresql"') from error
     except ClusterError as error:
         raise ConfigInvalid(f'storage "postgresql": {error}') from error
+    if is_temporary:
+        claim_folder(folder, given.config)
     is_active = partial(getattr, store.log, "is_active")
     return Opened(store, partial(PostgresqlSide, store, lock=_lock(given.config, is_active)))
 
@@ -78,6 +94,7 @@ def _settings(config: ServerConfig, kept_id: str) -> PostgresqlSettings:
         read_address(given.get("connection_url", "")),
         given.get("table") or "strongroom",
         may_create=not given.get("skip_create_table", False),
+        connect_retries_max=given.get("max_connect_retries", 1),
     )
 
 

@@ -103,7 +103,10 @@ def _database(config: ServerConfig) -> PostgresqlSettings:
     except ClusterError as error:
         raise ConfigInvalid(f'storage "postgresql": {error}') from error
     may_create = not given.get("skip_create_table", False)
-    return PostgresqlSettings("operator-migrate", "127.0.0.1", 0, "127.0.0.1:1", address, table, may_create)
+    retries_max = given.get("max_connect_retries", 1)
+    return PostgresqlSettings(
+        "operator-migrate", "127.0.0.1", 0, "127.0.0.1:1", address, table, may_create, retries_max
+    )
 
 
 async def _fill_database(config: ServerConfig, state: State) -> None:

@@ -1,33 +1,68 @@
+from urllib.parse import parse_qsl
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_cluster.postgresql.address import Address, AddressInvalid, read_address
+from strongroom_cluster.postgresql.address import AddressInvalid, read_address
+
+
+def parse(text, **environ):
+    """Return what the driver gets."""
+    address = read_address(text, environ)
+    return dict(parse_qsl(address.url.partition("?")[2])), address.servers
 
 
 @pytest.mark.parametrize(
-    ("text", "url", "servers"),
+    ("text", "parameters", "servers"),
     [
         (
             "postgres://vault:vault_password@vault-postgres:5432/vault?sslmode=disable",
-            "postgresql://vault:vault_password@/vault?sslmode=disable",
+            {"user": "vault", "password": "vault_password", "dbname": "vault", "sslmode": "disable"},
             (("vault-postgres", 5432),),
         ),
         (
             "postgresql://u:p%40ss@one,two:6432,[::1]:7000/v?connect_timeout=5&target_session_attrs=read-write",
-            "postgresql://u:p%40ss@/v",
+            {"user": "u", "password": "p@ss", "dbname": "v"},
             (("one", 5432), ("two", 6432), ("::1", 7000)),
         ),
-        ("postgres:///vault?host=/run/postgresql", "postgresql:///vault", (("/run/postgresql", 5432),)),
+        ("postgres:///vault?host=/run/postgresql", {"dbname": "vault"}, (("/run/postgresql", 5432),)),
         (
             "host=one,two port=1,2 user=vault password='a b&c' dbname=v sslmode=verify-full",
-            "postgresql://?user=vault&password=a%20b%26c&dbname=v&sslmode=verify-full",
+            {"user": "vault", "password": "a b&c", "dbname": "v", "sslmode": "verify-full"},
             (("one", 1), ("two", 2)),
         ),
+        ('host=one:1 password="a b"', {"password": "a b"}, (("one", 1),)),
+        ("postgres://db?channel_binding=prefer&sslsni=0&search_path=a", {"search_path": "a"}, (("db", 5432),)),
     ],
 )
-def test_what_operators_write_for_vault(text, url, servers):
-    assert read_address(text) == Address(url, servers)
+def test_what_operators_write_for_vault(text, parameters, servers):
+    assert parse(text) == (parameters, servers)
+
+
+def test_missing_parameters_come_from_the_service_file_then_from_the_environment(tmp_path):
+    environ = {"PGHOST": "one,two", "PGPORT": "6432", "PGUSER": "env", "PGSERVICEFILE": str(tmp_path / "services")}
+    (tmp_path / "services").write_text("[vault]\nhost=three\npassword=100%\ndbname=file\n")
+    assert parse("postgres:///app", **environ) == ({"user": "env", "dbname": "app"}, (("one", 6432), ("two", 6432)))
+    assert parse("postgres://me@db:1", **environ) == ({"user": "me"}, (("db", 1),))
+    expected = {"user": "env", "password": "100%", "dbname": "app"}
+    assert parse("service=vault dbname=app", **environ) == (expected, (("three", 6432),))
+    with pytest.raises(AddressInvalid, match="lacks the service"):
+        parse("service=other", **environ)
+
+
+@pytest.mark.parametrize(
+    ("query", "message"),
+    [
+        ("channel_binding=require", "requires channel_binding, which is not supported"),
+        ("gssencmode=require", "requires gssencmode, which is not supported"),
+        ("sslmode=verify-full&sslrootcert=/no/such/file", "sslrootcert of connection_url names a file that does not"),
+        ("sslrootcert=system&ssl_min_protocol_version=1.3", "a TLS version is one of"),
+    ],
+)
+def test_a_requirement_that_cannot_be_met_is_named(query, message):
+    with pytest.raises(AddressInvalid, match=message):
+        parse(f"postgres://db/app?{query}")
 
 
 @pytest.mark.parametrize(

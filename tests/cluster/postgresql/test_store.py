@@ -79,7 +79,7 @@ async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later
     has_asked, is_over = asyncio.Event(), asyncio.Event()
 
     async def late(session, query, *arguments, **options):
-        if arguments == (True,):  # the question whether this node still leads
+        if query == node._database.statements.look:  # the question whether this node still leads
             has_asked.set()
             await is_over.wait()
         return await ask(session, query, *arguments, **options)

@@ -1,11 +1,13 @@
 """`storage "postgresql"` as operators' guides print it, with real servers."""
 
 import json
+import os
 import time
 
 import pytest
+from drills.snapshots import transfer
 from support.cluster import SHAMIR, Cluster, Node
-from support.database_cluster import running_database_cluster
+from support.database_cluster import DatabaseCluster, running_database_cluster
 from support.postgres import running_postgres
 
 from strongroom_node.config.report import ConfigInvalid
@@ -51,6 +53,39 @@ def test_three_nodes_over_one_database(tmp_path, postgres):
             cluster.unseal(node)
         for reader in cluster:
             assert cluster.root(reader, "GET", "secret/data/a").data["data"] == {"v": 5}
+
+
+def test_a_raft_snapshot_is_restored_on_a_database(tmp_path, postgres):
+    raft = Cluster(tmp_path / "raft", 1)
+    database = DatabaseCluster(tmp_path / "database", postgres.url, 1, table="restored")
+    database.seal = raft.seal
+    try:
+        for cluster in (raft, database):
+            cluster.start(cluster["n0"], joins=False)
+            cluster.initialise(cluster["n0"])
+        raft.root(raft["n0"], "POST", "sys/mounts/secret", {"type": "kv"})
+        raft.root(raft["n0"], "POST", "secret/a", {"v": "1"})
+        node = database["n0"]
+        transfer(database, node, "PUT", transfer(raft, raft["n0"], "GET", b""), "snapshot-force")
+        database.token = raft.token
+        database.wait(lambda: node.ask("GET", "secret/a", token=raft.token).status == 200, "the snapshot is served")
+        assert database.root(node, "GET", "secret/a").data == {"v": "1"}
+    finally:
+        raft.close()
+        database.close()
+
+
+@pytest.mark.skipif(os.access("/vault/data", os.W_OK), reason="the nodes would use the folder of a container")
+def test_two_nodes_without_a_path_start_on_one_machine(tmp_path, postgres):
+    cluster = DatabaseCluster(tmp_path, postgres.url, 2, table="two")
+    try:
+        for node in cluster:
+            node.environment |= {"STATE_DIRECTORY": "", "TMPDIR": str(tmp_path)}
+            cluster.start(node)
+            assert "the audit spool is in a temporary directory" in node.log
+        assert len(list(tmp_path.glob("strongroom-*/postgresql"))) == 2
+    finally:
+        cluster.close()
 
 
 def test_a_container_configured_by_one_variable(tmp_path):

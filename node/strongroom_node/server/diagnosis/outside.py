@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.postgresql.address import Address, read_address
-from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused, connect
+from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused, require_session_mode
 from strongroom_node.config.addresses import API_PORT
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
@@ -64,7 +64,7 @@ async def _refusal(address: Address) -> str:
     reasons = []
     for server in address.servers:
         try:
-            (await connect(address, server, "diagnose")).end()
+            await require_session_mode(address, server, "diagnose")
         except (DatabaseAway, DatabaseRefused) as error:
             reasons.append(str(error))
         else:

@@ -1,0 +1,32 @@
+"""Find the settings of a database under which it can lose acknowledged writes. Pure."""
+
+import re
+from typing import Final
+
+_METHOD: Final = re.compile(r"\s*(?:(?:FIRST|ANY)\s+)?([0-9]+)\s*\((.*)\)\s*", re.IGNORECASE | re.DOTALL)
+_NAME: Final = re.compile(r'"(?:""|[^"])*"|[^\s,"]+')
+_CONSEQUENCE: Final = (
+    "after a failover the old primary can go on acknowledging writes, and those are lost unless it is stopped"
+    " before a standby is promoted"
+)
+
+
+def find_risks(fsync: str, standby_names: str, host_count: int) -> list[str]:
+    """Return a warning for each risk, given the server's `fsync` and `synchronous_standby_names`.
+
+    A promoted standby stops confirming commits. That fences the old primary only if no other standby can confirm
+    them in its place.
+    """
+    risks = []
+    if fsync != "on":
+        risks.append("the database runs with fsync = off: a power cut loses or damages what was acknowledged")
+    method = _METHOD.fullmatch(standby_names)
+    required = int(method[1]) if method else 1
+    names = [name.strip('"') for name in _NAME.findall(method[2] if method else standby_names)]
+    if "*" in names:
+        risks.append(f"synchronous_standby_names lets any standby confirm a commit (*): with several, {_CONSEQUENCE}")
+    elif required < len(names):
+        risks.append(f"only {required} of {len(names)} synchronous_standby_names must confirm a commit: {_CONSEQUENCE}")
+    elif not names and host_count > 1:
+        risks.append(f"connection_url has several hosts, but the database has no synchronous standby: {_CONSEQUENCE}")
+    return risks

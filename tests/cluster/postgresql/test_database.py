@@ -1,0 +1,225 @@
+"""How a node connects: search path, privileges, TLS, retries, and the format that all nodes read."""
+
+import asyncio
+import os
+import time
+from uuid import uuid4
+
+import asyncpg
+import pytest
+from cluster.postgresql.conftest import House, until, write
+from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID
+from structlog.testing import capture_logs
+from support.certificates import Authority
+from support.database_cluster import DatabaseCluster
+from support.database_server import ADMIN, ADMIN_PASSWORD
+from support.postgres import Postgres, running_postgres
+from support.released import PROJECT, ReleaseMissing, unpack
+from support.server import free_port
+from support.standby import ask, standby_of
+
+from strongroom_cluster.formats import NEWEST
+from strongroom_cluster.postgresql import database
+from strongroom_cluster.postgresql.address import read_address
+from strongroom_cluster.postgresql.session import DatabaseAway, connect
+from strongroom_storage.errors import StorageError, StoreDamaged
+
+GRANTS = PROJECT / "deploy" / "postgresql" / "grants.sql"
+# Each matches its arguments better than the built-in one, or as well and earlier on the search path.
+SHADOWS = """
+CREATE SCHEMA trap;
+CREATE FUNCTION trap.pg_backend_pid() RETURNS int LANGUAGE plpgsql AS 'BEGIN RAISE ''shadowed''; END';
+CREATE FUNCTION trap.set_config(text, text, bool) RETURNS text LANGUAGE plpgsql AS 'BEGIN RAISE ''shadowed''; END';
+CREATE FUNCTION public.join(uuid, text) RETURNS text LANGUAGE plpgsql AS 'BEGIN RAISE ''shadowed''; END';
+CREATE OPERATOR public.|| (LEFTARG = uuid, RIGHTARG = text, FUNCTION = public.join);
+"""
+
+
+async def create_database(server: Postgres, script: str = "SELECT 1") -> str:
+    """Create a database, run a script in it, and return its name."""
+    name = f"db_{uuid4().hex}"
+    ask(server, f"CREATE DATABASE {name}")
+    connection = await asyncpg.connect(server.url, database=name)
+    await connection.execute(script)
+    await connection.close()
+    return name
+
+
+async def require_writable(house: House) -> None:
+    await house.start("a")
+    leader = await house.leader()
+    index = await leader.log.propose(write("k", b"v"))
+    assert await leader.log.read_index() >= index
+
+
+async def test_no_function_or_operator_of_another_user_is_called(house: House, postgres):
+    name = await create_database(postgres, SHADOWS)
+    ask(postgres, f"ALTER DATABASE {name} SET search_path = public, trap, pg_catalog")
+    house.url = house.url.replace("/app?", f"/{name}?")
+    await require_writable(house)
+
+
+async def test_tables_are_created_in_the_first_schema_and_found_in_any(house: House, postgres):
+    name = await create_database(postgres, 'CREATE SCHEMA "o\'dd {x}"; CREATE SCHEMA later')
+    house.url = house.url.replace("/app?", f"/{name}?")
+    ask(postgres, f'ALTER DATABASE {name} SET search_path = "o\'dd {{x}}", public')
+    await require_writable(house)
+    ask(postgres, f'ALTER DATABASE {name} SET search_path = later, "o\'dd {{x}}"')
+    assert (await house.start("b")).backend.get(b"k") is not None
+    rows = await house.sql(f"SELECT DISTINCT schemaname FROM pg_tables WHERE starts_with(tablename, '{house.table}')")
+    assert [row[0] for row in rows] == ["o'dd {x}"]
+
+
+async def test_a_password_may_contain_an_at_sign(postgres):
+    role = f"keeper_{uuid4().hex}"
+    name = await create_database(postgres, f"CREATE ROLE {role} LOGIN SUPERUSER PASSWORD 'a@b'")
+    address = read_address(f"postgres://{role}:a@b@{postgres.address}/{name}")
+    session = await connect(address, address.servers[0], "test")
+    assert (await session.ask("SELECT current_user::text"))[0][0] == role
+    session.end()
+    await asyncio.sleep(0)  # let the transport close
+
+
+async def test_a_node_starts_while_its_first_host_is_down_and_warns_of_asynchronous_standbys(house: House, postgres):
+    house.url = house.url.replace(postgres.address, f"127.0.0.1:{free_port()},{postgres.address}")
+    with capture_logs() as logs:
+        await require_writable(house)
+    assert sum("no synchronous standby" in log["event"] for log in logs) == 1
+    assert not any(log["event"] == "waiting for the database" for log in logs)
+
+
+async def test_a_node_waits_for_its_database_as_often_as_configured(tmp_path):
+    with running_postgres() as server, capture_logs() as logs:
+        server.stop()
+        house = House(tmp_path, server.url)
+        house.settings["connect_retries_max"] = 2
+        with pytest.raises(StorageError, match="the database cannot be used"):
+            await house.start("a")
+        assert [log["retry"] for log in logs if log["event"] == "waiting for the database"] == [1, 2]
+        house.settings["connect_retries_max"] = 0
+        starting = asyncio.ensure_future(house.start("a"))
+        await until(lambda: any(log.get("retry") == 4 for log in logs))
+        server.start()
+        await starting
+        await house.leader()
+        await house.close()
+
+
+async def test_the_proof_needs_its_privilege_only_while_there_are_synchronous_standbys(tmp_path):
+    with running_postgres() as server, standby_of(server), capture_logs() as logs:
+        ((function,),) = await House(tmp_path, server.url).sql(
+            "SELECT oid::regprocedure::text FROM pg_proc"
+            " WHERE proname = 'pg_logical_emit_message' AND proargtypes[2] = 'text'::regtype"
+        )
+        ask(server, "CREATE ROLE keeper LOGIN PASSWORD 'pw'", "GRANT CREATE ON SCHEMA public TO keeper")
+        ask(server, f"REVOKE EXECUTE ON FUNCTION {function} FROM PUBLIC")
+        house = House(tmp_path, server.url.replace(f"{ADMIN}:{ADMIN_PASSWORD}", "keeper:pw"))
+        ask(server, "ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
+        await require_writable(house)
+        # A session that is already open must begin to prove as soon as the server has standbys.
+        ask(server, "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (standby, b)'", "SELECT pg_reload_conf()")
+        log = house.stores["a"].log
+        async with asyncio.timeout(20):
+            while await log.confirm(log.lead) is not None:
+                await asyncio.sleep(0.01)
+        assert any("permission denied for function pg_logical_emit_message" in each["event"] for each in logs)
+        grants = GRANTS.read_text().replace("strongroom", house.table).replace("'vault'", "'keeper'")
+        ask(server, grants.replace("TO vault", "TO keeper"))
+        assert (await house.start("b")).backend.get(b"k") is not None
+        assert any(each["event"].startswith("only 1 of 2 synchronous_standby_names") for each in logs)
+        await house.close()
+
+
+async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path, monkeypatch):
+    ca, other_ca = Authority(now=time.time()), Authority("Other", now=time.time())
+    issued = ca.issue("db", names=[x509.DNSName("localhost")], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
+    client = ca.issue(ADMIN)
+    for name, text in {"ca": ca.pem, "other": other_ca.pem, "client": client.pem, "key": client.key_pem}.items():
+        (tmp_path / name).write_text(text)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca"))
+
+    async def log_in(query: str, host: str = "localhost") -> str | None:
+        address = read_address(f"postgres://{ADMIN}:{ADMIN_PASSWORD}@{host}:{server.port}/app?{query}")
+        session = await connect(address, address.servers[0], "test")
+        ((subject,),) = await session.ask("SELECT client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl")
+        await session._connection.close()
+        return subject
+
+    with running_postgres() as server:
+        data = server.home / "data"
+        for name, text in {"server.crt": issued.pem, "server.key": issued.key_pem, "ca.crt": ca.pem}.items():
+            (data / name).write_text(text)
+            (data / name).chmod(0o600)
+            os.chown(data / name, data.stat().st_uid, data.stat().st_gid)
+        ask(server, "ALTER SYSTEM SET ssl = on", "ALTER SYSTEM SET ssl_ca_file = 'ca.crt'")
+        server.stop()
+        server.start()
+        assert await log_in("sslmode=verify-full") is None
+        assert await log_in("sslmode=verify-ca", "127.0.0.1") is None
+        assert await log_in(f"sslrootcert=system&sslcert={tmp_path}/client&sslkey={tmp_path}/key") == f"/CN={ADMIN}"
+        with pytest.raises(DatabaseAway, match="IP address mismatch"):
+            await log_in("sslrootcert=system", "127.0.0.1")
+        with pytest.raises(DatabaseAway, match="certificate verify failed"):
+            await log_in(f"sslmode=verify-full&sslrootcert={tmp_path}/other")
+        (tmp_path / ".postgresql").mkdir()
+        (tmp_path / ".postgresql" / "root.crt").write_text(other_ca.pem)
+        with pytest.raises(DatabaseAway, match="certificate verify failed"):
+            await log_in("sslmode=verify-full")
+
+
+@pytest.fixture
+async def own_house(house: House, postgres) -> House:
+    """A cluster alone in its database: sessions of another cluster's older nodes would block a new format."""
+    house.url = house.url.replace("/app?", f"/{await create_database(postgres)}?")
+    return house
+
+
+async def raise_format(house: House, node_ids: list[str]) -> None:
+    """Retry until the server has noticed that the sessions of stopped nodes are closed."""
+    leader = await house.leader()
+    async with asyncio.timeout(20):
+        while not leader.barrier.all_read(NEWEST + 1):
+            await leader.log.raise_format(node_ids)
+
+
+async def test_a_format_is_in_force_once_every_node_reads_it(own_house: House, monkeypatch):
+    house = own_house
+    old = await house.start("old", enters=False)
+    assert old.barrier.all_read(NEWEST)
+    assert old.log.members.format == NEWEST
+    monkeypatch.setattr(database, "NEWEST", NEWEST + 1)
+    new = await house.start("new")
+    await house.leader()
+    await new.log.raise_format(["new"])
+    assert not new.barrier.all_read(NEWEST + 1), "an older node follows, though it was never unsealed"
+    await house.stop("old")
+    await new.log.raise_format(["new", "old"])
+    assert not new.barrier.all_read(NEWEST + 1), "a stopped node may return as the older version"
+    upgraded = await house.start("old", enters=False)
+    await raise_format(house, ["new", "old"])
+    await until(lambda: upgraded.barrier.all_read(NEWEST + 1))
+    await house.close()
+    monkeypatch.undo()
+    with pytest.raises(StoreDamaged, match=f"the database has format {NEWEST + 1}"):
+        await house.start("old")
+
+
+async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_format(own_house, tmp_path, monkeypatch):
+    house = own_house
+    (tmp_path / "release").mkdir()
+    try:
+        command = unpack(tmp_path / "release", "7ce299e")
+    except ReleaseMissing as error:
+        pytest.skip(str(error))
+    cluster = DatabaseCluster(tmp_path, house.url, 1, table=house.table, binary=command)
+    try:
+        cluster.start(cluster["n0"])
+        monkeypatch.setattr(database, "NEWEST", NEWEST + 1)
+        new = await house.start("new")
+        await (await house.leader()).log.raise_format(["new"])
+        assert new.log.members.format == 2
+    finally:
+        cluster.close()
+    await raise_format(house, ["new"])

@@ -1,0 +1,29 @@
+import pytest
+
+from strongroom_cluster.postgresql.durability import find_risks
+
+
+@pytest.mark.parametrize(
+    ("names", "hosts"),
+    [("", 1), ("a", 2), ("germany", 2), ("FIRST 2 (a, b)", 3), ("ANY 2 (a,b)", 3), ("2(a,b)", 3), ('"a, b"', 2)],
+)
+def test_standbys_that_all_confirm_are_no_risk(names, hosts):
+    assert find_risks("on", names, hosts) == []
+
+
+@pytest.mark.parametrize(
+    ("names", "cause"),
+    [
+        ("FIRST 1 (a, b)", "only 1 of 2"),
+        ("any 1 (a, b)", "only 1 of 2"),
+        ('2 (a, "b ""c""", d)', "only 2 of 3"),
+        ("a,b", "only 1 of 2"),
+        ("*", "any standby"),
+        ('FIRST 2 (a, "*")', "any standby"),
+        ("", "no synchronous standby"),
+    ],
+)
+def test_a_primary_that_can_commit_without_the_promoted_standby_is_a_risk(names, cause):
+    (risk,) = find_risks("on", names, 2)
+    assert cause in risk
+    assert "lost unless it is stopped" in risk
