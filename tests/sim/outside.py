@@ -17,11 +17,11 @@ from support.postgres import Postgres, running_postgres
 from support.relay import Relay
 from support.strict_aws import keys_of
 
-from strongroom_node.engines.aws import engine as aws_engine
 from strongroom_node.engines.aws import users as aws_users
 from strongroom_node.engines.database.plugins import postgresql
 from strongroom_node.engines.database.plugins.port import SILENCE_SECONDS
 from strongroom_node.expiration.index import LeaseIndex
+from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.errors import BadRequest, NotFound
 
 STATEMENT_SECONDS = 1
@@ -167,7 +167,7 @@ def running_outsides() -> Iterator[tuple[Outside, ...]]:
         running_moto() as moto,
         patch.object(postgresql, "_BEGIN", begin),
         patch.object(postgresql.PostgreSQL, "statement_seconds", STATEMENT_SECONDS),
-        patch.object(aws_engine, "KNOWN_SECONDS", 0.1),
+        patch.object(aws_rotation, "KEY_POLL_SECONDS", 0.1),
         patch.object(aws_users, "WAIT_SECONDS", WAIT_SECONDS),
     ):
         yield Database(server), AWS(moto)

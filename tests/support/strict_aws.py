@@ -4,9 +4,10 @@ import asyncio
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from urllib.parse import parse_qsl
+from xml.etree import ElementTree as ET
 
 from support.fake_vault import Answer, Asked, FakeVault, running_fake
 from support.moto import CALL_SECONDS_MAX, Moto
@@ -32,6 +33,10 @@ class StrictAWS(FakeVault):
     moto: Moto = field(default_factory=lambda: Moto(""))
     calls: list[dict[str, str]] = field(default_factory=list)
     fail_at: dict[int, str] = field(default_factory=dict)
+    page_size: int = 100
+    """IAM may truncate a list after any number of members."""
+    denied: set[str] = field(default_factory=set)
+    """Actions that the caller's policy does not allow."""
 
     @property
     def actions(self) -> list[str]:
@@ -51,9 +56,27 @@ class StrictAWS(FakeVault):
             return Answer(400, _ERROR.format(code, reason or f"the test wants it for {call.get('UserName')}").encode())
         if how == "before":
             return Answer(500)
+        if call["Action"] in self.denied:
+            return Answer(403, _ERROR.format("AccessDenied", f"not authorized to perform {call['Action']}").encode())
         refusal = self._refusal(call)
         answer = Answer(409, _ERROR.format(*refusal).encode()) if refusal else self._pass_on(asked)
+        if call["Action"].startswith("List") and answer.status == 200:
+            answer = self._paginate(answer, int(call.get("Marker", 0)))
         return Answer(500) if how == "after" else answer
+
+    def _paginate(self, answer: Answer, start: int) -> Answer:
+        root, end = ET.fromstring(answer.body), start + self.page_size
+        result = next(child for child in root if child.tag.endswith("Result"))
+        members = result.find("*/{*}member/..")
+        if members is None:
+            return answer
+        is_truncated = end < len(members)
+        members[:] = members[start:end]
+        result[:] = [members]
+        ET.SubElement(result, "IsTruncated").text = str(is_truncated).lower()
+        if is_truncated:
+            ET.SubElement(result, "Marker").text = str(end)
+        return Answer(200, ET.tostring(root))
 
     def _refusal(self, call: dict[str, str]) -> tuple[str, str] | None:
         """What AWS refuses, and moto does not."""
@@ -68,6 +91,13 @@ class StrictAWS(FakeVault):
                     return None  # there is no such user
                 if listed.find(f".//{{*}}{part}") is not None:
                     return "DeleteConflict", f"Cannot delete entity, {action} finds something."
+            with suppress(urllib.error.HTTPError):
+                self.moto.call("iam", "GetLoginProfile", UserName=user)
+                return "DeleteConflict", "Cannot delete entity, must delete login profile first."
+        if call["Action"] == "ListServiceSpecificCredentials":  # moto lacks it
+            return "NoSuchEntity", "none"
+        if len(call.get("Policy", "")) > 2048:
+            return "ValidationError", "Value at 'policy' must have length less than or equal to 2048"
         return None
 
     def _pass_on(self, asked: Asked) -> Answer:
@@ -92,9 +122,9 @@ def keys_of(moto: Moto, user: str) -> list[str]:
     return [key.text or "" for key in listed.iterfind(".//{*}AccessKeyId")]
 
 
-async def task_done(node: Node, kind: str, name: str, seconds: float = 31.0) -> None:
-    """Move the clock, and have a task of the engine at `aws/` done that is due by then."""
-    engine = node.core.parts.router.find("aws/").engine
+async def task_done(node: Node, kind: str, name: str, seconds: float = 31.0, mount: str = "aws/") -> None:
+    """Move the clock, and have a task of the mount done that is due by then."""
+    engine = node.core.parts.router.find(mount).engine
     node.time += seconds
     async with asyncio.timeout(60):
         while (task := engine.system.task(kind, name)) is not None and task.at <= node.time:

@@ -1,7 +1,8 @@
 """Signed calls of AWS' APIs that take forms: IAM, STS and EC2."""
 
+import asyncio
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import cache
 from typing import Any, Final
 from urllib.parse import urlencode
@@ -10,19 +11,48 @@ from xml.etree import ElementTree as ET
 from strongroom_node.sdk import web
 from strongroom_node.sdk.aws_partitions import address_of, partition_of
 from strongroom_node.sdk.aws_signature import AWSKeys, signed
-from strongroom_node.sdk.errors import UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.fields import Field, Ignored, Unsupported
 from strongroom_node.sdk.system import SystemView
 
 _VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
 
 REASON_CHARACTERS_MAX: Final = 512
 
+MISSING: Final = "NoSuchEntity"
+PAGES_MAX: Final = 100
+"""Pages of one IAM list. A user or group has at most a few dozen keys, policies or groups."""
+
+DEFAULT_RETRIES: Final = 3
+"""What a negative `max_retries` stands for, as in AWS' SDK."""
+RETRY_DELAY_SECONDS: Final = 0.25
+"""The delay before the first retry. Each further delay is twice as long."""
+RETRIES_MAX: Final = 5
+"""Five delays add up to 7.75 s, while a client waits."""
+
+_NO_SCHEDULE: Final = "scheduled rotation is a feature of Vault Enterprise; call config/rotate-root on a schedule"
+_NO_FEDERATION: Final = "workload identity is a feature of Vault Enterprise; omit access_key to use the node's keys"
+ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
+    "disable_automated_rotation": Ignored(_NO_SCHEDULE, default=False),
+    "rotation_period": Ignored(_NO_SCHEDULE, default=0),
+    "rotation_policy": Ignored(_NO_SCHEDULE, default=""),
+    "rotation_schedule": Ignored(_NO_SCHEDULE, default=""),
+    "rotation_window": Ignored(_NO_SCHEDULE, default=0),
+    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would act as another principal
+    "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
+    "role_arn": Ignored(_NO_FEDERATION, default=""),
+}
+"""What Vault declares beside an access key, in the engine and in the auth method."""
+ENTERPRISE_DEFAULTS: Final = {name: field.default for name, field in ENTERPRISE_FIELDS.items()}
+"""Their values in a read response."""
+
 
 class AWSAway(UpstreamFailed):
-    """AWS does not answer, or not now: `is_throttled` if it had too many questions, and then did nothing."""
+    """AWS is unreachable (`status` is 0), failed, or throttled a call. A throttled call had no effect."""
 
-    def __init__(self, message: str, *, is_throttled: bool = False) -> None:
+    def __init__(self, message: str, *, is_throttled: bool = False, status: int = 0) -> None:
         super().__init__(message)
+        self.status = status
         self.is_throttled = is_throttled
 
 
@@ -33,6 +63,25 @@ class AWSRefused(UpstreamFailed):
         super().__init__(f"AWS refuses {action}: {code}")
         self.code = code
         self.reason = reason
+
+
+def describe_refusal(error: AWSRefused) -> str:
+    """Return the action and error code with AWS' message, which names the resource at fault."""
+    return f"{error.messages[0]}: {error.reason}" if error.reason else error.messages[0]
+
+
+def endpoint_url(endpoint: str) -> str:
+    """Return the URL of a configured endpoint. A missing scheme means HTTPS, as in AWS' SDK."""
+    return endpoint if not endpoint or "://" in endpoint else f"https://{endpoint}"
+
+
+def check_endpoint(field: str, endpoint: str) -> None:
+    """Raise BadRequest, naming the field, unless an endpoint is empty, a host or an HTTP URL."""
+    try:
+        if endpoint:
+            web.base_address(endpoint_url(endpoint))
+    except ValueError as error:
+        raise BadRequest(f"{field} is {error}") from error
 
 
 def place_of(service: str, region: str) -> tuple[str, str]:
@@ -51,15 +100,31 @@ def place_of(service: str, region: str) -> tuple[str, str]:
 class AWS:
     """AWS as whoever has the keys may ask it. `now` gives Unix seconds."""
 
-    def __init__(self, keys: AWSKeys, now: Callable[[], float]) -> None:
-        """Keep the keys; nothing is asked yet."""
+    def __init__(self, keys: AWSKeys, now: Callable[[], float], *, max_retries: int = 0) -> None:
+        """`max_retries` is as in `send`."""
+        self._max_retries = max_retries
         self.keys = keys
         self._now = now
 
     async def ask(self, service: str, url: str, region: str, action: str, **parameters: str) -> ET.Element:
-        """One question. Raises AWSRefused, or AWSAway if there is no answer."""
+        """Sign and send one call. Raises AWSRefused, or AWSAway if there is no usable response."""
+        url = endpoint_url(url)
         body = urlencode({"Action": action, "Version": _VERSIONS[service], **parameters}).encode()
-        return await send(url, signed(self.keys, service, region, url, body, self._now()), body, action)
+        headers = signed(self.keys, service, region, url, body, self._now())
+        return await send(url, headers, body, action, max_retries=self._max_retries)
+
+
+async def list_members(call: Callable[..., Awaitable[ET.Element]]) -> list[ET.Element]:
+    """Return the members on every page of an IAM list call. IAM may truncate a list of any length."""
+    members: list[ET.Element] = []
+    marker: dict[str, str] = {}
+    for _ in range(PAGES_MAX):
+        page = await call(**marker)
+        members += page.iterfind("*/*/{*}member")
+        if page.findtext("*/{*}IsTruncated") != "true":
+            return members
+        marker = {"Marker": page.findtext("*/{*}Marker", "")}
+    raise UpstreamFailed(f"AWS returns a list of more than {PAGES_MAX} pages")
 
 
 def temporary_keys(root: ET.Element) -> AWSKeys:
@@ -101,8 +166,23 @@ def _session() -> Any:
     return get_session()
 
 
-async def send(url: str, headers: Mapping[str, str], body: bytes, action: str) -> ET.Element:
-    """The root of a successful answer. Raises AWSRefused, or AWSAway if there is none."""
+async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *, max_retries: int = 0) -> ET.Element:
+    """Send a signed call and return the root of its response. Raises AWSRefused or AWSAway.
+
+    A throttled call is retried up to `max_retries` times, and so is one that got a 5xx, unless it creates a user or a
+    key: the failed call may have taken effect, and a second key would be one that no lease or role knows.
+    """
+    for retry in range(min(DEFAULT_RETRIES if max_retries < 0 else max_retries, RETRIES_MAX)):
+        try:
+            return await _send_once(url, headers, body, action)
+        except AWSAway as error:
+            if not (error.is_throttled or (error.status >= 500 and not action.startswith("Create"))):
+                raise
+        await asyncio.sleep(RETRY_DELAY_SECONDS * 2**retry)
+    return await _send_once(url, headers, body, action)
+
+
+async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: str) -> ET.Element:
     try:
         answer = await web.ask("POST", url.rstrip("/") + "/", headers=headers, body=body)
     except web.WebFailed as error:
@@ -111,9 +191,10 @@ async def send(url: str, headers: Mapping[str, str], body: bytes, action: str) -
     if answer.status == 200 and root is not None:
         return root
     code = "" if root is None else root.findtext(".//{*}Code", "")
-    is_throttled = "Throttl" in code
+    is_throttled = "Throttl" in code or code == "RequestLimitExceeded"  # the second is EC2's
     if answer.status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
-        raise AWSAway(f"AWS answers {action} with status {answer.status}", is_throttled=is_throttled)
+        message = f"AWS answers {action} with status {answer.status}"
+        raise AWSAway(message, is_throttled=is_throttled, status=answer.status)
     raise AWSRefused(action, code, "" if root is None else _reason(code, root))
 
 

@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.aws import config, documents, lists, login, roles, tags
 from strongroom_node.auth.aws.engine import AWSEngine
+from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
@@ -10,6 +11,7 @@ ENGINE = EngineType(
     make=AWSEngine,
     paths=(
         *config.PATHS,
+        *aws_rotation.PATHS,
         *documents.PATHS,
         *roles.PATHS,
         *tags.PATHS,
@@ -19,6 +21,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login",
     renew_login=login.renew,
+    tasks=(aws_rotation.TASK,),
     periodic=lists.tidy_due,
     help="Callers sign a question to AWS, which this method asks in their place; the answer says who they are.",
 )

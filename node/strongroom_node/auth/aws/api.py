@@ -31,8 +31,8 @@ class AWSAccount(AWS):
 
     def __init__(self, engine: AWSEngine, keys: AWSKeys) -> None:
         """Keep the keys of one account."""
-        super().__init__(keys, engine.system.now)
         self._client = engine.client()
+        super().__init__(keys, engine.system.now, max_retries=self._client.max_retries)
 
     async def _ask_iam(self, principal: Principal, action: str, parameter: str) -> ET.Element:
         """One question about a principal, by its name."""

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from strongroom_node.auth.aws.engine import Client
+from strongroom_node.sdk.aws import endpoint_url
 from strongroom_node.sdk.aws_partitions import REGION, address_of, is_sts
 from strongroom_node.sdk.aws_signature import ALGORITHM, FORM
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
@@ -136,7 +137,7 @@ def _check_server_id(headers: dict[str, str], signed: list[str], wanted: str) ->
 def _target(client: Client, region: str) -> str:
     """Where the request goes. The caller chooses no more than the region, and only if the operator lets them."""
     if client.sts_endpoint:
-        return client.sts_endpoint
+        return endpoint_url(client.sts_endpoint)
     if client.use_sts_region_from_client:
         return f"https://{address_of('sts', region)}"
     return STS

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.auth.aws.arn import parse_arn
 from strongroom_node.auth.aws.engine import ACCOUNTS, CLIENT, IDENTITY, Account, Client, Identity
-from strongroom_node.sdk import web
+from strongroom_node.sdk.aws import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.records import updated
@@ -33,17 +33,14 @@ _METADATA: Final = {
 
 def _describe_client(client: Client) -> dict[str, Any]:
     """The configuration, without the secret key."""
-    return {name: value for name, value in msgspec.structs.asdict(client).items() if name != "secret_key"}
+    settings = {name: value for name, value in msgspec.structs.asdict(client).items() if name != "secret_key"}
+    return settings | ENTERPRISE_DEFAULTS
 
 
 def _changed_client(before: Client | None, request: Request) -> Client:
     """The configuration with what is given. Raises BadRequest."""
     for name in ("endpoint", "iam_endpoint", "sts_endpoint"):
-        if request.fields.get(name):
-            try:
-                web.base_address(request.fields[name])
-            except ValueError as error:
-                raise BadRequest(f"{name} is {error}") from error
+        check_endpoint(name, request.get(name, ""))
     return updated(before or Client(), request)
 
 
@@ -80,7 +77,8 @@ _CLIENT_FIELDS: Final[dict[str, Field]] = {
     "use_sts_region_from_client": Bool("Send callers' requests to the STS of the region they were signed for."),
     "iam_server_id_header_value": Text("What callers must sign as X-Vault-AWS-IAM-Server-ID: the name of this server."),
     "allowed_sts_header_values": StringList("Further headers that callers may sign."),
-    "max_retries": Int("Kept for clients that set it; a question that fails is not asked again.", default=-1),
+    "max_retries": Int("Retries after throttling or a 5xx response, at most 5; -1 for 3.", default=-1),
+    **ENTERPRISE_FIELDS,
 }
 
 PATHS = (

@@ -2,10 +2,13 @@
 
 import re
 from typing import Final
+from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.sdk.engine import Engine
+from strongroom_node.sdk.aws import AWS, place_of
+from strongroom_node.sdk.aws_rotation import RootKeyEngine
+from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.errors import UnsupportedPath
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
@@ -88,8 +91,18 @@ ACCOUNTS: Final = Records("config/sts/", Account, field="account_id", key=_accou
 ROLES: Final = Records("role/", Role, field="role")
 
 
-class AWSEngine(Engine):
+class AWSEngine(RootKeyEngine):
     """An aws mount."""
+
+    root_records = CLIENT
+
+    async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
+        """Call IAM or STS for a rotation, in the partition of `sts_region`."""
+        client = self.client()
+        default_url, region = place_of(service, client.sts_region or "us-east-1")
+        endpoint = client.iam_endpoint if service == "iam" else client.sts_endpoint
+        aws = AWS(keys, self.system.now, max_retries=client.max_retries)
+        return await aws.ask(service, endpoint or default_url, region, action, **parameters)
 
     def client(self) -> Client:
         """How AWS is asked; the defaults if nobody said."""

@@ -34,7 +34,8 @@ async def login(engine: AWSEngine, request: Request) -> Response | None:
 
 async def _login_iam(engine: AWSEngine, request: Request) -> Response:
     """Have AWS say who signed the request, then see whether the role binds them."""
-    arn, user_id = await _ask_who(read_request(request.fields, engine.client()))
+    client = engine.client()
+    arn, user_id = await _identify_caller(read_request(request.fields, client), client.max_retries)
     try:
         principal = parse_arn(arn)
     except ValueError as error:
@@ -76,10 +77,10 @@ async def _login_iam(engine: AWSEngine, request: Request) -> Response:
     )
 
 
-async def _ask_who(request: SignedRequest) -> tuple[str, str]:
-    """The ARN and unique id of whoever signed the request. Raises PermissionDenied."""
+async def _identify_caller(request: SignedRequest, max_retries: int) -> tuple[str, str]:
+    """Return the ARN and unique ID of the principal that signed the request. Raises PermissionDenied."""
     try:
-        root = await send(request.url, request.headers, request.body, "GetCallerIdentity")
+        root = await send(request.url, request.headers, request.body, "GetCallerIdentity", max_retries=max_retries)
     except AWSRefused as error:
         raise PermissionDenied(f"error making upstream request: {error.messages[0]}") from error
     results = root.findall("{*}GetCallerIdentityResult")

@@ -13,43 +13,43 @@ from strongroom_node.engines.aws.engine import (
     AWSEngine,
     LeaseTimes,
     Root,
-    made_name,
+    render_name,
 )
-from strongroom_node.sdk import web
+from strongroom_node.sdk.aws import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Duration, Int, Text
+from strongroom_node.sdk.fields import Duration, Int, StringList, Text
 from strongroom_node.sdk.records import updated
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
+FALLBACKS_MAX: Final = 8
+"""All endpoints of STS share the 10 s of one call."""
 
-def _wanted_root(before: Root | None, request: Request) -> Root:
-    """The configuration as given: what is not given is not kept, as in Vault. Raises BadRequest.
 
-    Terraform sends a secret key only when it is another one.
+def _update_root(before: Root | None, request: Request) -> Root:
+    """Apply the fields of a request; omitted ones keep their values. Raises BadRequest.
+
+    The stored secret key is kept only for the same access key, so `access_key=""` removes both.
     """
-    root = updated(Root(), request)
-    if before is not None and root.access_key == before.access_key and not root.secret_key:
-        root = msgspec.structs.replace(root, secret_key=before.secret_key)
+    before = before or Root()
+    root = updated(before, request)
+    if not request.get("secret_key"):
+        is_same_key = root.access_key == before.access_key
+        root = msgspec.structs.replace(root, secret_key=before.secret_key if is_same_key else "")
     if bool(root.access_key) != bool(root.secret_key):
         raise BadRequest("access_key and secret_key belong together")
-    for name in ("iam_endpoint", "sts_endpoint"):
-        if endpoint := getattr(root, name):
-            try:
-                web.base_address(endpoint)
-            except ValueError as error:
-                raise BadRequest(f"{name} is {error}") from error
-    if root.username_template:
-        for kind in (IAM, STS):
-            names = {made_name(root.username_template, "name", "role", kind, now) for now in (0.0, 1.0)}
-            if len(names) == 1:
-                raise BadRequest("username_template makes the same name each time; it needs (random 20)")
+    check_endpoint("iam_endpoint", root.iam_endpoint)
+    check_endpoint("sts_endpoint", root.sts_endpoint)
+    for endpoint in root.sts_fallback_endpoints:
+        check_endpoint("sts_fallback_endpoints", endpoint)
+    for kind in (IAM, STS):
+        render_name(root.username_template, "name", "role", kind, 0.0)
     return root
 
 
 async def _configure(engine: AWSEngine, request: Request) -> Response | None:
-    await ROOT.change(engine, request, _wanted_root)
+    await ROOT.change(engine, request, _update_root)
     await engine.system.retry_removals()
     return None
 
@@ -57,12 +57,12 @@ async def _configure(engine: AWSEngine, request: Request) -> Response | None:
 def _describe_root(root: Root) -> dict[str, Any]:
     """The configuration, without the secret key."""
     shown = {name: getattr(root, name) for name in _ROOT_FIELDS if name != "secret_key"}
-    return shown | {"username_template": root.username_template or USERNAME_TEMPLATE}
+    return shown | ENTERPRISE_DEFAULTS | {"username_template": root.username_template or USERNAME_TEMPLATE}
 
 
 def _wanted_lease(_before: LeaseTimes | None, request: Request) -> LeaseTimes:
     for name in ("lease", "lease_max"):
-        if not request.get(name):
+        if not request.has(name):
             raise BadRequest(f"'{name}' is a required parameter")
     return updated(LeaseTimes(), request)
 
@@ -78,14 +78,16 @@ _ROOT_FIELDS: Final = {
     "iam_endpoint": Text("Address of IAM, if not AWS' own."),
     "sts_endpoint": Text("Address of STS, if not AWS' own."),
     "sts_region": Text("Region of STS, if it is another one."),
-    "max_retries": Int("How often a question is asked again if AWS had too many; -1 for the usual number.", default=-1),
+    "sts_fallback_endpoints": StringList("STS endpoints to try in turn if one fails.", max_items=FALLBACKS_MAX),
+    "sts_fallback_regions": StringList("Regions of these endpoints, in the same order.", max_items=FALLBACKS_MAX),
+    "max_retries": Int("Retries after throttling or a 5xx response, at most 5; -1 for 3.", default=-1),
     "username_template": Text("Template of the names of users and sessions."),
 }
 
 PATHS = (
     *ROOT.paths(
         "config/root",
-        fields=_ROOT_FIELDS,
+        fields={**_ROOT_FIELDS, **ENTERPRISE_FIELDS},
         describe=_describe_root,
         write=_configure,
         setting=False,  # the access key is written with its secret only

@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.engines.aws.engine import ROLES, AWSEngine
-from strongroom_node.engines.aws.roles import IAM_USER
+from strongroom_node.engines.aws.roles import IAM_USER, SESSION_TOKEN, find_missing
 from strongroom_node.engines.aws.sessions import make_session
 from strongroom_node.engines.aws.users import make_user
 from strongroom_node.sdk.errors import BadRequest
@@ -18,16 +18,22 @@ async def _make(engine: AWSEngine, request: Request) -> Response | None:
     role, name = ROLES.find(engine, request), request.get("name")
     if role is None:
         raise BadRequest(f'Role "{name[:64]}" not found')
+    if missing := find_missing(role):
+        raise BadRequest(missing)
     engine.system.connection().require()
     make = make_user if role.credential_type == IAM_USER else make_session
-    return await make(engine, request, name, role)
+    response = await make(engine, request, name, role)
+    for field, credential_type in (("iam_tags", IAM_USER), ("mfa_serial_number", SESSION_TOKEN)):
+        if getattr(role, field) and role.credential_type != credential_type:
+            response.warn(f"the role's {field} has no effect: it is for credential_type {credential_type}")
+    return response
 
 
 _FIELDS: Final = {
     "name": Text("Name of the role."),
-    "role_arn": Text("Which AWS role to assume, if there are several."),
-    "role_session_name": Text("Name of the session of an assumed role."),
-    "ttl": Duration("How long the session lasts; users last as long as config/lease says."),
+    "role_arn": Text("Which AWS role to assume, if there are several.", query=True),
+    "role_session_name": Text("Name of the session of an assumed role.", query=True),
+    "ttl": Duration("How long the session lasts; users last as long as config/lease says.", query=True),
     "mfa_code": Text("Code of the role's second factor.", secret=True),
 }
 

@@ -3,14 +3,18 @@
 import asyncio
 import os
 import re
+from contextlib import suppress
+from functools import partial
+from itertools import zip_longest
 from typing import Final
 from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.sdk.aws import AWS, AWSAway, AWSRefused, keys_of_node, place_of
+from strongroom_node.sdk.aws import AWS, AWSAway, AWSRefused, describe_refusal, keys_of_node, list_members, place_of
+from strongroom_node.sdk.aws_rotation import RootKeyEngine
 from strongroom_node.sdk.aws_signature import AWSKeys
-from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemAway, SystemRefused, UpstreamFailed
 from strongroom_node.sdk.records import ROLES_MAX, Records
 from strongroom_node.sdk.request import Request
@@ -18,16 +22,6 @@ from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 
 CALL_SECONDS_MAX: Final = 10.0
 """For a question with all its repetitions. Whoever removes what another node makes relies on it."""
-
-RETRIES: Final = 3
-"""How often a question is asked again that AWS had no time for, if `max_retries` does not say."""
-
-RETRY_SECONDS: Final = 0.25
-"""The first pause before that; each further one is twice as long."""
-
-KNOWN_TRIES: Final = 8
-KNOWN_SECONDS: Final = 1.0
-"""How often, and how long after each other, a new key is tried. AWS mostly knows one after some seconds."""
 
 IAM: Final = "IAM"
 STS: Final = "STS"
@@ -65,6 +59,8 @@ class Root(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     sts_region: str = ""
     max_retries: int = -1
     username_template: str = ""
+    sts_fallback_endpoints: tuple[str, ...] = ()
+    sts_fallback_regions: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
         """Without the secret key."""
@@ -101,16 +97,16 @@ LEASE: Final = Records("config/lease", LeaseTimes)
 ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 
 
-class AWSEngine(Engine):
+class AWSEngine(RootKeyEngine):
     """An aws mount. It keeps no connection: AWS is asked seldom, and from one node only."""
+
+    root_records = ROOT
 
     def __init__(self, context: MountContext) -> None:
         """Nobody is asked yet."""
         super().__init__(context)
         self.rotating = asyncio.Lock()
         """Held while the keys of a static role are replaced: two at once would delete each other's."""
-        self.rotating_root = asyncio.Lock()
-        """Held while those of `config/root` are, for the same reason."""
 
     def root(self) -> Root:
         """How AWS is asked; the defaults if nobody said."""
@@ -125,33 +121,36 @@ class AWSEngine(Engine):
         return await self.ask(self.root(), "sts", operation, action, **parameters)
 
     async def ask(self, root: Root, service: str, operation: str, action: str, **parameters: str) -> ET.Element:
-        """One question. `operation` is "make", "remove" or "rotate".
+        """Make one call, with its retries and fallbacks. `operation` is "make", "remove" or "rotate".
 
         Raises AWSRefused for what the caller can mend, SystemRefused for what the operator has to, and SystemAway. Keys
         that are not those of `config/root` are on trial: for them each refusal is an AWSRefused.
         """
-        region = root.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or "us-east-1"
-        url, region = place_of(service, (service == "sts" and root.sts_region) or region)
-        url = (root.iam_endpoint if service == "iam" else root.sts_endpoint) or url
+        endpoints = _list_endpoints(root, service)
         with self.system.connection().asking(operation):
             async with asyncio.timeout(CALL_SECONDS_MAX):
-                aws, retries = (
-                    AWS(await self._keys(root), self.system.now),
-                    root.max_retries if root.max_retries >= 0 else RETRIES,
-                )
-                pause = RETRY_SECONDS
-                while True:
-                    try:
-                        return await aws.ask(service, url, region, action, **parameters)
-                    except AWSAway as error:
-                        if not error.is_throttled or retries <= 0:
-                            raise SystemAway(*error.messages) from None
-                    except AWSRefused as error:
-                        if _is_our_fault(error) and root.access_key == self.root().access_key:
-                            raise SystemRefused(_with_reason(error)) from None
-                        raise
-                    await asyncio.sleep(pause)
-                    retries, pause = retries - 1, 2 * pause
+                aws = AWS(await self._keys(root), self.system.now, max_retries=root.max_retries)
+                try:
+                    for url, region in endpoints[:-1]:
+                        with suppress(AWSAway, TimeoutError):
+                            async with asyncio.timeout(CALL_SECONDS_MAX / len(endpoints)):
+                                return await aws.ask(service, url, region, action, **parameters)
+                    return await aws.ask(service, *endpoints[-1], action, **parameters)
+                except AWSAway as error:
+                    raise SystemAway(*error.messages) from None
+                except AWSRefused as error:
+                    if _is_our_fault(error) and root.access_key == self.root().access_key:
+                        raise SystemRefused(describe_refusal(error)) from None
+                    raise
+
+    async def list_iam(self, operation: str, action: str, **parameters: str) -> list[ET.Element]:
+        """Return the members on every page of an IAM list."""
+        return await list_members(partial(self.iam, operation, action, **parameters))
+
+    async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
+        """Call AWS for a rotation; see `ask`."""
+        root = msgspec.structs.replace(self.root(), access_key=keys.access_key, secret_key=keys.secret_key)
+        return await self.ask(root, service, "rotate", action, **parameters)
 
     async def _keys(self, root: Root) -> AWSKeys:
         """Those of `config/root`, else the node's. Raises SystemAway: without them AWS is out of reach, for a while."""
@@ -162,36 +161,44 @@ class AWSEngine(Engine):
         except UpstreamFailed as error:
             raise SystemAway(*error.messages) from None
 
-    async def is_known(self, access_key: str, secret_key: str, *questions: tuple[str, str]) -> bool:
-        """Wait until AWS lets a new key in, for some seconds; `questions` are services and actions to try it with."""
-        trial = msgspec.structs.replace(self.root(), access_key=access_key, secret_key=secret_key)
-        for _ in range(KNOWN_TRIES):
-            try:
-                for service, action in questions:
-                    await self.ask(trial, service, "rotate", action)
-            except AWSRefused:
-                await asyncio.sleep(KNOWN_SECONDS)
-            else:
-                return True
-        return False
-
-    def name_for(self, request: Request, role: str, kind: str) -> str:
-        """A new name of a user or session for whoever asks. Raises BadRequest."""
+    def generate_name(self, request: Request, role: str, kind: str) -> str:
+        """Generate the name of a user or session for a caller. Raises BadRequest."""
         display_name = "" if request.auth is None else request.auth.display_name
-        return made_name(self.root().username_template, display_name, role, kind, self.system.now())
+        name = render_name(self.root().username_template, display_name, role, kind, self.system.now())
+        if not 0 < len(name) <= NAME_CHARACTERS_MAX[kind]:
+            raise BadRequest(
+                f"username_template generates {name[:80]!r}; AWS accepts 1 to {NAME_CHARACTERS_MAX[kind]} characters"
+            )
+        return name
 
 
-def made_name(template: str, display_name: str, role: str, kind: str, now: float) -> str:
-    """A name by a template, or by the usual one if it is "". Raises BadRequest."""
-    values = {"DisplayName": _NO_NAME.sub("_", display_name), "PolicyName": _NO_NAME.sub("_", role), "Type": kind}
+def _list_endpoints(root: Root, service: str) -> list[tuple[str, str]]:
+    """Return the URLs to try in turn, each with the region to sign for. Only STS has fallbacks."""
+    default_region = root.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or "us-east-1"
+    configured = [(root.iam_endpoint, "")]
+    if service == "sts":
+        default_region = root.sts_region or default_region
+        fallbacks = zip_longest(root.sts_fallback_endpoints, root.sts_fallback_regions, fillvalue="")
+        configured = [(root.sts_endpoint, ""), *fallbacks]
+    endpoints = []
+    for endpoint, region in configured:
+        default_url, signing_region = place_of(service, region or default_region)
+        endpoints.append((endpoint or default_url, signing_region))
+    return endpoints
+
+
+def normalize_name(name: str) -> str:
+    """Replace the characters that AWS does not allow in a name with underscores."""
+    return _NO_NAME.sub("_", name)
+
+
+def render_name(template: str, display_name: str, role: str, kind: str, now: float) -> str:
+    """Render a username template, or the default one if it is empty. Raises BadRequest."""
+    values = {"DisplayName": normalize_name(display_name), "PolicyName": normalize_name(role), "Type": kind}
     try:
-        name = UsernameTemplate(template or USERNAME_TEMPLATE, TEMPLATE_FIELDS).fill(values, now)
+        return UsernameTemplate(template or USERNAME_TEMPLATE, TEMPLATE_FIELDS).fill(values, now)
     except TemplateInvalid as error:
         raise BadRequest(f"username_template: {error}") from None
-    if not name or len(name) > NAME_CHARACTERS_MAX[kind] or _NO_NAME.search(name):
-        most = NAME_CHARACTERS_MAX[kind]
-        raise BadRequest(f"username_template makes {name[:80]!r}; AWS takes 1 to {most} letters, digits and +=,.@_-")
-    return name
 
 
 def _is_our_fault(error: AWSRefused) -> bool:
@@ -201,8 +208,4 @@ def _is_our_fault(error: AWSRefused) -> bool:
 
 def as_answer(error: AWSRefused | RequestError) -> RequestError:
     """The error for a caller who wants what AWS refuses: with AWS' reason, in its own words."""
-    return BadRequest(_with_reason(error)) if isinstance(error, AWSRefused) else error
-
-
-def _with_reason(error: AWSRefused) -> str:
-    return f"{error.messages[0]}: {error.reason}" if error.reason else error.messages[0]
+    return BadRequest(describe_refusal(error)) if isinstance(error, AWSRefused) else error

@@ -7,8 +7,8 @@ import json
 from typing import Any, Final
 from urllib.parse import unquote
 
-from strongroom_node.engines.aws.engine import IAM, STS, AWSEngine, Role, as_answer
-from strongroom_node.engines.aws.roles import ASSUMED_ROLE, FEDERATION_TOKEN
+from strongroom_node.engines.aws.engine import IAM, STS, AWSEngine, Role, as_answer, normalize_name
+from strongroom_node.engines.aws.roles import ASSUMED_ROLE, FEDERATION_TOKEN, compact_policy
 from strongroom_node.engines.aws.users import tags
 from strongroom_node.sdk.aws import AWSRefused, temporary_keys
 from strongroom_node.sdk.engine import SecretType
@@ -34,7 +34,7 @@ async def make_session(engine: AWSEngine, request: Request, name: str, role: Rol
         if role.credential_type == ASSUMED_ROLE:
             action, parameters = "AssumeRole", await _assumed_role(engine, request, name, role)
         elif role.credential_type == FEDERATION_TOKEN:
-            user = engine.name_for(request, name, STS)
+            user = engine.generate_name(request, name, STS)
             action, parameters = "GetFederationToken", {"Name": user} | await _policies(engine, role)
         else:
             action, parameters = "GetSessionToken", _second_factor(request, role)
@@ -72,7 +72,7 @@ async def _assumed_role(engine: AWSEngine, request: Request, name: str, role: Ro
 
 
 def _session_name(engine: AWSEngine, request: Request, name: str) -> str:
-    return request.get("role_session_name", "") or engine.name_for(request, name, IAM)
+    return normalize_name(request.get("role_session_name", "")) or engine.generate_name(request, name, IAM)
 
 
 def _second_factor(request: Request, role: Role) -> dict[str, str]:
@@ -90,20 +90,19 @@ async def _policies(engine: AWSEngine, role: Role) -> dict[str, str]:
     documents = [role.policy_document] if role.policy_document else []
     arns = list(role.policy_arns)
     for group in role.iam_groups:
-        attached = await engine.iam("make", "ListAttachedGroupPolicies", GroupName=group)
-        arns += [arn.text or "" for arn in attached.iterfind(".//{*}PolicyArn")]
-        inline = await engine.iam("make", "ListGroupPolicies", GroupName=group)
-        for policy in inline.iterfind(".//{*}PolicyNames/{*}member"):
-            found = await engine.iam("make", "GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
-            documents.append(unquote(found.findtext(".//{*}PolicyDocument", "")))
+        attached = await engine.list_iam("make", "ListAttachedGroupPolicies", GroupName=group)
+        arns += [policy.findtext("{*}PolicyArn", "") for policy in attached]
+        for policy in await engine.list_iam("make", "ListGroupPolicies", GroupName=group):
+            inline = await engine.iam("make", "GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
+            documents.append(unquote(inline.findtext(".//{*}PolicyDocument", "")))
     parameters = {f"PolicyArns.member.{number}.arn": arn for number, arn in enumerate(dict.fromkeys(arns), 1)}
-    return parameters | ({"Policy": together(documents)} if documents else {})
+    return parameters | ({"Policy": merge_policies(documents)} if documents else {})
 
 
-def together(documents: list[str]) -> str:
-    """One policy document with the statements of several."""
+def merge_policies(documents: list[str]) -> str:
+    """Return one compact policy with the statements of all documents. STS accepts at most 2,048 characters."""
     if len(documents) == 1:
-        return documents[0]
+        return compact_policy(documents[0])
     statements: list[Any] = []
     for document in documents:
         found = json.loads(document).get("Statement", [])

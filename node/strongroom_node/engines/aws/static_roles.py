@@ -12,9 +12,9 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from strongroom_node.engines.aws.engine import AWSEngine, as_answer
-from strongroom_node.engines.aws.root_rotation import KEYS_MAX
-from strongroom_node.engines.aws.users import MISSING
-from strongroom_node.sdk.aws import AWSRefused
+from strongroom_node.sdk.aws import MISSING, AWSRefused
+from strongroom_node.sdk.aws_rotation import KEYS_MAX
+from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemAway, Unavailable
 from strongroom_node.sdk.fields import Duration, Int, Text
 from strongroom_node.sdk.path import Path
@@ -124,11 +124,11 @@ async def _rotate(engine: AWSEngine, name: str) -> float | None:
 
 async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
     """Make a new key, after the oldest was deleted if there is no room, and give the next one its time."""
-    listed = await _ask(engine, "ListAccessKeys", role.username)
-    keys = [
-        (key.findtext("{*}CreateDate", ""), key.findtext("{*}AccessKeyId", ""))
-        for key in listed.iterfind(".//{*}AccessKeyMetadata/{*}member")
-    ]
+    try:
+        members = await engine.list_iam("rotate", "ListAccessKeys", UserName=role.username)
+    except AWSRefused as error:
+        raise as_answer(error) from None
+    keys = [(key.findtext("{*}CreateDate", ""), key.findtext("{*}AccessKeyId", "")) for key in members]
     if engine.root().access_key in {key for _, key in keys}:
         raise BadRequest(f"{role.username} is the user of config/root: use config/rotate-root for its keys")
     for key in surplus(keys, role.access_key, role.keys):
@@ -138,7 +138,7 @@ async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
     access_key, secret_key = (made.findtext(f".//{{*}}{part}", "") for part in ("AccessKeyId", "SecretAccessKey"))
     with suppress(SystemAway):  # STS may be out of reach, and AWS does not show the secret again
         # Readers get the key before meanwhile.
-        await engine.is_known(access_key, secret_key, ("sts", "GetCallerIdentity"))
+        await engine.wait_for_key(AWSKeys(access_key, secret_key), ("sts", "GetCallerIdentity"))
     now = engine.system.now()
     with engine.view.transaction() as tx:
         stored = STATIC_ROLES.get(tx, name)

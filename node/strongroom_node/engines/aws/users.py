@@ -10,10 +10,19 @@ from contextlib import suppress
 from typing import Final
 from xml.etree import ElementTree as ET
 
-from strongroom_node.engines.aws.engine import CALL_SECONDS_MAX, IAM, LEASE, AWSEngine, LeaseTimes, Role, as_answer
-from strongroom_node.sdk.aws import AWSRefused
+from strongroom_node.engines.aws.engine import (
+    CALL_SECONDS_MAX,
+    IAM,
+    LEASE,
+    AWSEngine,
+    LeaseTimes,
+    Role,
+    as_answer,
+    render_name,
+)
+from strongroom_node.sdk.aws import MISSING, AWSRefused, describe_refusal
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import RequestError, Unavailable
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRefused, Unavailable, UpstreamFailed
 from strongroom_node.sdk.intents import Intent
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
@@ -30,14 +39,16 @@ HIDDEN_SECONDS: Final = 60.0
 HIDDEN_PAUSES: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
 """How long the making of a user waits, in seconds, each time that AWS does not find it."""
 
-MISSING: Final = "NoSuchEntity"
-
 _Call = tuple[str, dict[str, str]]
 
 
 async def make_user(engine: AWSEngine, request: Request, name: str, role: Role) -> Response:
     """A user with the rights of a role, and its access key."""
-    user = engine.name_for(request, name, IAM)
+    template = engine.root().username_template
+    if template and len({render_name(template, "name", name, IAM, now) for now in (0.0, 1.0)}) == 1:
+        # Revoking one lease would delete the user of another.
+        raise BadRequest("username_template makes the same name each time; an IAM user needs (random 20)")
+    user = engine.generate_name(request, name, IAM)
     times = LEASE.get(engine.view) or LeaseTimes()
     made_at = engine.system.now()
     secret = Secret(
@@ -100,38 +111,83 @@ def tags(given: dict[str, str]) -> dict[str, str]:
     }
 
 
-_PARTS: Final = (
-    ("ListAccessKeys", "AccessKeyMetadata/{*}member/{*}AccessKeyId", "DeleteAccessKey", "AccessKeyId"),
-    ("ListGroupsForUser", "Groups/{*}member/{*}GroupName", "RemoveUserFromGroup", "GroupName"),
-    ("ListUserPolicies", "PolicyNames/{*}member", "DeleteUserPolicy", "PolicyName"),
-    ("ListAttachedUserPolicies", "AttachedPolicies/{*}member/{*}PolicyArn", "DetachUserPolicy", "PolicyArn"),
+_Attachment = tuple[str, str, str, str]
+"""The action that lists them, the path of a member's ID, the action that removes one, and its parameter for the ID."""
+
+_OUR_ATTACHMENTS: Final[tuple[_Attachment, ...]] = (
+    ("ListAccessKeys", "{*}AccessKeyId", "DeleteAccessKey", "AccessKeyId"),
+    ("ListGroupsForUser", "{*}GroupName", "RemoveUserFromGroup", "GroupName"),
+    ("ListUserPolicies", ".", "DeleteUserPolicy", "PolicyName"),
+    ("ListAttachedUserPolicies", "{*}PolicyArn", "DetachUserPolicy", "PolicyArn"),
 )
-"""What a user has, and AWS wants removed before the user: the keys first, since they let somebody in."""
+"""What a role gives a user, and AWS requires to be removed before the user. The keys come first, to end access."""
+
+_OWN_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
+    ("ListMFADevices", "{*}SerialNumber", "DeactivateMFADevice", "SerialNumber"),
+    ("ListSigningCertificates", "{*}CertificateId", "DeleteSigningCertificate", "CertificateId"),
+    ("ListSSHPublicKeys", "{*}SSHPublicKeyId", "DeleteSSHPublicKey", "SSHPublicKeyId"),
+    (
+        "ListServiceSpecificCredentials",
+        "{*}ServiceSpecificCredentialId",
+        "DeleteServiceSpecificCredential",
+        "ServiceSpecificCredentialId",
+    ),
+)
+"""What a user may have given itself, beside a console password."""
 
 
 async def _remove(engine: AWSEngine, user: str, made_at: float) -> None:
     """Remove a user with all it has. Raises Unavailable while AWS may not show it yet."""
-    named = {"UserName": user}
-    for list_action, found, remove_action, parameter in _PARTS:
-        listed = await _ask(engine, list_action, **named, MaxItems="1000")
-        for part in () if listed is None else listed.iterfind(f".//{{*}}{found}"):
-            await _ask(engine, remove_action, **named, **{parameter: part.text or ""})
-    if await _ask(engine, "DeleteUser", **named) is None and engine.system.now() < made_at + HIDDEN_SECONDS:
+    for attachment in _OUR_ATTACHMENTS:
+        await _detach(engine, user, attachment)
+    try:
+        is_deleted = await _delete(engine, "DeleteUser", UserName=user)
+    except AWSRefused as error:
+        if error.code != "DeleteConflict":
+            raise
+        await _delete_own_credentials(engine, user)
+        is_deleted = await _delete(engine, "DeleteUser", UserName=user)
+    if not is_deleted and engine.system.now() < made_at + HIDDEN_SECONDS:
         raise Unavailable("AWS may not show the new user yet")
 
 
-async def _ask(engine: AWSEngine, action: str, **parameters: str) -> ET.Element | None:
-    """The answer; None if there is nothing of that name."""
+async def _delete_own_credentials(engine: AWSEngine, user: str) -> None:
+    """Delete what a user gave itself. These permissions are optional: without one, DeleteUser names what remains."""
+    with suppress(AWSRefused, SystemRefused):
+        await _delete(engine, "DeleteLoginProfile", UserName=user)
+    for attachment in _OWN_CREDENTIALS:
+        with suppress(AWSRefused, SystemRefused):
+            await _detach(engine, user, attachment)
+
+
+async def _detach(engine: AWSEngine, user: str, attachment: _Attachment) -> None:
+    list_action, id_path, remove_action, parameter = attachment
     try:
-        return await engine.iam("remove", action, **parameters)
+        members = await engine.list_iam("remove", list_action, UserName=user)
     except AWSRefused as error:
         if error.code != MISSING:
             raise
-        return None
+        return
+    for member in members:
+        await _delete(engine, remove_action, UserName=user, **{parameter: member.findtext(id_path, "")})
+
+
+async def _delete(engine: AWSEngine, action: str, **parameters: str) -> bool:
+    """Make a call that removes something, and return whether it existed."""
+    try:
+        await engine.iam("remove", action, **parameters)
+    except AWSRefused as error:
+        if error.code != MISSING:
+            raise
+        return False
+    return True
 
 
 async def _revoke(engine: AWSEngine, request: Request) -> Response | None:
-    await _remove(engine, request.secret_data["username"], request.secret_data["made_at"])
+    try:
+        await _remove(engine, request.secret_data["username"], request.secret_data["made_at"])
+    except AWSRefused as error:
+        raise UpstreamFailed(describe_refusal(error)) from None
     return None
 
 

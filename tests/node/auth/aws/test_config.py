@@ -54,3 +54,9 @@ async def test_identity(bare):
 async def test_what_is_refused(bare, path, given, told):
     with pytest.raises(BadRequest, match=told):
         await bare.request("update", f"config/{path}", given)
+
+
+async def test_endpoints_need_no_scheme_and_read_back_as_written(bare):
+    await bare.request("update", "config/client", {"sts_endpoint": "localhost", "rotation_period": 0})
+    settings = await bare.body("read", "config/client")
+    assert (settings["sts_endpoint"], settings["rotation_period"], settings["role_arn"]) == ("localhost", 0, "")

@@ -52,6 +52,7 @@ def elsewhere(monkeypatch):
 async def node(aws, monkeypatch):
     """A node with the engine at `aws/`, configured."""
     monkeypatch.setenv("AWS_ENDPOINT_URL", aws.address)
+    monkeypatch.setattr("strongroom_node.sdk.aws.RETRY_DELAY_SECONDS", 0.001)
     async with running_node() as made:
         made.core.parts.plugins.provide(ENGINE)
         await made.ask("update", "sys/mounts/aws", type="aws")

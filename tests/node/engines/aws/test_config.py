@@ -4,6 +4,7 @@ import pytest
 from botocore.exceptions import CredentialRetrievalError
 from support.server import free_port
 
+from strongroom_node.engines.aws.engine import Root
 from strongroom_node.sdk.errors import BadRequest, SystemAway
 
 KEYS = {"access_key": "AKIA", "secret_key": "s3cret"}
@@ -24,14 +25,27 @@ async def test_a_secret_key_is_given_once(node):
     assert "belong together" in str(await node.refusal("update", "aws/config/root", access_key="AKIB"))
 
 
+async def test_omitted_fields_keep_their_values(node):
+    settings = {"region": "eu-west-1", "iam_endpoint": "127.0.0.1:1", "username_template": "{{ random 40 }}"}
+    await node.ask("update", "aws/config/root", **settings, **KEYS)
+    await node.ask("update", "aws/config/root", max_retries=2)
+    root = node.core.parts.router.find("aws/").engine.root()
+    assert root == Root(max_retries=2, **settings, **KEYS)
+
+
+async def test_an_endpoint_without_a_scheme_means_https(node, aws):
+    await node.ask("update", "aws/config/root", sts_endpoint=aws.address.removeprefix("http://"))
+    await node.ask("update", "aws/roles/session", credential_type="session_token")
+    assert "does not speak TLS" in (await node.refusal("read", "aws/creds/session")).messages[0]
+
+
 async def test_refused(node):
     for fields, reason in (
         ({"access_key": "AKIA"}, "belong together"),
         ({"iam_endpoint": "ftp://x"}, "iam_endpoint is not a URL"),
         ({"username_template": "{{ .Nobody }}"}, r"no field \.Nobody"),
-        ({"username_template": "vault-{{ .PolicyName }}"}, r"the same name each time; it needs \(random 20\)"),
-        ({"username_template": "{{ random 33 }}"}, "AWS takes 1 to 32 letters"),
-        ({"username_template": "{{ random 9 }}/a"}, "AWS takes 1 to 64 letters"),
+        ({"sts_fallback_endpoints": "ftp://x"}, "sts_fallback_endpoints is not a URL"),
+        ({"identity_token_audience": "sts"}, "identity_token_audience.*not supported"),
     ):
         with pytest.raises(BadRequest, match=reason):
             raise await node.refusal("update", "aws/config/root", **fields)
@@ -43,6 +57,8 @@ async def test_times_of_leases(node):
         assert refusal.messages == (f"'{missing}' is a required parameter",)
     await node.ask("update", "aws/config/lease", lease="30m", lease_max="12h")
     assert (await node.ask("read", "aws/config/lease")).data == {"lease": "30m0s", "lease_max": "12h0m0s"}
+    await node.ask("update", "aws/config/lease", lease="0s", lease_max="0s")
+    assert (await node.ask("read", "aws/config/lease")).data == {"lease": "0s", "lease_max": "0s"}
 
 
 async def test_without_an_address_of_ours_nothing_leaves_this_machine(node, aws, elsewhere, monkeypatch):
@@ -79,7 +95,7 @@ async def test_a_node_that_gets_no_keys_for_a_while_gives_no_lease_up(node, aws,
 
     await node.ask("update", "aws/roles/user", credential_type="iam_user")
     made = await node.ask("read", "aws/creds/user")
-    await node.ask("update", "aws/config/root")
+    await node.ask("update", "aws/config/root", access_key="")
     monkeypatch.setattr("strongroom_node.sdk.aws._session", Session)
     refusal = await node.refusal("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
     assert isinstance(refusal, SystemAway)

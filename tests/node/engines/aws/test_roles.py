@@ -18,6 +18,12 @@ async def test_a_role_is_changed_in_parts(node):
     assert (await node.refusal("read", "aws/creds/x")).messages == ('Role "x" not found',)
 
 
+async def test_a_policy_loses_only_its_white_space(node):
+    document = r'{ "b": 1.50, "a": "\u00e9 é" }'
+    await node.ask("update", "aws/roles/r", credential_type="iam_user", policy_document=document, policy_arns="local")
+    assert (await node.ask("read", "aws/roles/r")).data["policy_document"] == r'{"b":1.50,"a":"\u00e9 é"}'
+
+
 async def test_refused(node):
     for fields, reason in (
         ({}, "did not supply credential_type"),
@@ -28,10 +34,10 @@ async def test_refused(node):
         ({"credential_type": "iam_user", "policy_document": "[" * 100_000}, "it is no JSON"),
         ({"credential_type": "iam_user", "policy_document": "[]"}, "it is no JSON object"),
         ({"credential_type": "iam_user", "policy_document": r'{"a": "\ud800"}'}, "it is no JSON"),
-        ({"credential_type": "iam_user", "policy_arns": "read"}, "'read' is no ARN"),
+        ({"credential_type": "iam_user", "permissions_boundary_arn": "read"}, "'read' is no ARN"),
+        ({"credential_type": "iam_user", "policy_document": "[" * 200_000}, "policy_document.*limit of 131072"),
+        ({"credential_type": "iam_user", "policy": "{}"}, "use policy_document"),
         ({"credential_type": "iam_user", "user_path": "apps"}, "user_path must begin and end with a slash"),
-        ({"credential_type": "assumed_role"}, "role_arns is needed"),
-        ({"credential_type": "federation_token"}, "policy_document, policy_arns or iam_groups is needed"),
         (
             {"credential_type": "session_token", "default_sts_ttl": "2h", "max_sts_ttl": "1h"},
             '"default_sts_ttl" value must be less than or equal',

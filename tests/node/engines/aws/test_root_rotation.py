@@ -7,7 +7,7 @@ import pytest
 from support.moto import ANYBODY
 from support.strict_aws import keys_of, task_done
 
-from strongroom_node.engines.aws import engine
+from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.errors import SystemAway
 
 STEPS = ["GetUser", "ListAccessKeys", "CreateAccessKey", "GetUser", "GetCallerIdentity", "DeleteAccessKey"]
@@ -16,9 +16,9 @@ STEPS = ["GetUser", "ListAccessKeys", "CreateAccessKey", "GetUser", "GetCallerId
 @pytest.fixture
 async def admin(node, moto, monkeypatch):
     """The user of `config/root`, with one key."""
-    monkeypatch.setattr(engine, "KNOWN_SECONDS", 0.01)
+    monkeypatch.setattr(aws_rotation, "KEY_POLL_SECONDS", 0.01)
     keys = moto.make_user("vault")
-    await node.ask("update", "aws/config/root", access_key=keys.access_key, secret_key=keys.secret_key)
+    await node.ask("update", "aws/config/root", access_key=keys.access_key, secret_key=keys.secret_key, max_retries=0)
     yield keys
     moto.call("iam", "DeleteUser", UserName="vault")
 
@@ -115,5 +115,22 @@ async def test_keys_that_somebody_configured_meanwhile_are_rotated(node, aws, mo
 
 
 async def test_keys_of_the_node_are_not_ours(node):
-    await node.ask("update", "aws/config/root")
+    await node.ask("update", "aws/config/root", access_key="")
     assert "access_key or secret_key is empty" in (await node.refusal("update", "aws/config/rotate-root")).messages[0]
+
+
+async def test_the_auth_method_rotates_its_key_and_resumes_after_a_failure(node, aws, moto, admin):
+    async def read_key():
+        return (await node.ask("read", "auth/aws/config/client")).data["access_key"]
+
+    keys = {"access_key": admin.access_key, "secret_key": admin.secret_key}
+    await node.ask("update", "sys/auth/aws", type="aws")
+    await node.ask("update", "auth/aws/config/client", iam_endpoint=aws.address, sts_endpoint=aws.address, **keys)
+    aws.begin(n1="before")
+    first = (await node.ask("update", "auth/aws/config/rotate-root")).data["access_key"]
+    assert aws.actions == ["GetUser", *STEPS]
+    assert keys_of(moto, "vault") == [first] == [await read_key()] != [admin.access_key]
+    aws.begin(**{f"n{number}": "before" for number in range(4, 8)})
+    assert "status 500" in (await node.refusal("update", "auth/aws/config/rotate-root")).messages[0]
+    await task_done(node, "rotate-root", "root", mount="auth/aws/")
+    assert keys_of(moto, "vault") == [await read_key()] != [first]

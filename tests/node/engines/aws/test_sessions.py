@@ -2,8 +2,10 @@
 
 import json
 
-from strongroom_node.engines.aws.sessions import together
-from strongroom_node.sdk.errors import BadRequest, SystemRefused
+from support.server import free_port
+
+from strongroom_node.engines.aws.sessions import merge_policies
+from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
 
 ARN = "arn:aws:iam::123456789012:role/{}"
 READ = "arn:aws:iam::123456789012:policy/read"
@@ -88,8 +90,8 @@ async def test_the_longest_session_is_that_of_the_mount(node, aws):
 
 def test_statements_of_one_and_of_several():
     one, other = '{"Statement": {"Sid": "1"}}', '{"Statement": [{"Sid": "2"}]}'
-    assert together([one]) == one
-    assert json.loads(together([one, other]))["Statement"] == [{"Sid": "1"}, {"Sid": "2"}]
+    assert merge_policies([one]) == '{"Statement":{"Sid":"1"}}'
+    assert json.loads(merge_policies([one, other]))["Statement"] == [{"Sid": "1"}, {"Sid": "2"}]
 
 
 async def test_a_refusal_says_why(node, aws):
@@ -100,3 +102,47 @@ async def test_a_refusal_says_why(node, aws):
         refusal = await node.refusal("read", f"aws/creds/{kind}")
         assert isinstance(refusal, BadRequest)
         assert "PackedPolicyTooLarge: the test wants it" in refusal.messages[0]
+
+
+async def test_a_5xx_from_sts_is_retried(node, aws):
+    await role(node, "assumed_role", role_arns=ARN.format("a"))
+    aws.begin(n1="before", n2="after")
+    await node.ask("read", "aws/creds/r", role_session_name="Ann Lee/ci")
+    assert [call["RoleSessionName"] for call in aws.calls] == ["Ann_Lee_ci"] * 3
+    await node.ask("update", "aws/config/root", max_retries=1)
+    aws.begin(n1="before", n2="before")
+    assert isinstance(await node.refusal("read", "aws/creds/r"), SystemAway)
+    assert len(aws.calls) == 2
+
+
+async def test_fallback_endpoints_are_tried_in_turn(node, aws):
+    closed = f"http://127.0.0.1:{free_port()}"
+    fallbacks = {"sts_fallback_endpoints": [closed, aws.address], "sts_fallback_regions": "eu-west-2,eu-west-3"}
+    await node.ask("update", "aws/config/root", sts_endpoint=closed, sts_region="eu-west-1", **fallbacks)
+    await role(node, "session_token")
+    await node.ask("read", "aws/creds/r")
+    assert "/eu-west-3/sts/" in aws.asked[-1].headers["Authorization"]
+
+
+async def test_group_policies_are_compacted_and_read_from_every_page(node, aws, moto):
+    moto.call("iam", "CreateGroup", GroupName="paged")
+    spacious = json.dumps(json.loads(POLICY), indent=200)
+    moto.call("iam", "PutGroupPolicy", GroupName="paged", PolicyName="a", PolicyDocument=spacious)
+    await role(node, "federation_token", iam_groups="paged")
+    await node.ask("read", "aws/creds/r")
+    assert aws.calls[-1]["Policy"] == POLICY
+    deny = POLICY.replace("Allow", "Deny")
+    moto.call("iam", "PutGroupPolicy", GroupName="paged", PolicyName="b", PolicyDocument=deny)
+    aws.page_size = 1
+    await node.ask("read", "aws/creds/r")
+    assert [statement["Effect"] for statement in json.loads(aws.calls[-1]["Policy"])["Statement"]] == ["Allow", "Deny"]
+
+
+async def test_an_incomplete_role_is_stored_but_issues_nothing(node, aws):
+    await role(node, "federation_token")
+    assert "policy_arns or iam_groups is needed" in (await node.refusal("read", "aws/creds/r")).messages[0]
+    await role(node, "assumed_role", policy_document=POLICY, iam_tags="a=b")
+    assert "role_arns is needed" in (await node.refusal("read", "aws/creds/r")).messages[0]
+    assert not aws.calls
+    await role(node, "assumed_role", role_arns=ARN.format("a"))
+    assert "iam_tags has no effect" in (await node.ask("read", "aws/creds/r")).warnings[0]

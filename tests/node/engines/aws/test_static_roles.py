@@ -7,8 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.strict_aws import keys_of, task_done
 
-from strongroom_node.engines.aws import engine, static_roles
+from strongroom_node.engines.aws import static_roles
 from strongroom_node.engines.aws.static_roles import surplus
+from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemAway, Unavailable
 
 NAMES = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
@@ -56,7 +57,7 @@ async def test_a_user_that_may_have_one_key_only(node, moto):
 
 async def test_two_rotations_at_once_leave_a_key_that_works(node, aws, moto, monkeypatch):
     """A request may still wait until AWS knows its key when the task comes that would finish its work."""
-    monkeypatch.setattr(engine, "KNOWN_SECONDS", 0.5)
+    monkeypatch.setattr(aws_rotation, "KEY_POLL_SECONDS", 0.5)
     aws.begin(n4="InvalidClientTokenId", n9="InvalidClientTokenId")
     first = asyncio.create_task(write(node, keys=1))
     while "GetCallerIdentity" not in aws.actions:
@@ -66,7 +67,7 @@ async def test_two_rotations_at_once_leave_a_key_that_works(node, aws, moto, mon
 
 
 async def test_a_role_that_is_deleted_during_a_rotation_leaves_no_key(node, aws, moto, monkeypatch):
-    monkeypatch.setattr(engine, "KNOWN_SECONDS", 0.1)
+    monkeypatch.setattr(aws_rotation, "KEY_POLL_SECONDS", 0.1)
     await write(node)
     aws.begin(n3="InvalidClientTokenId")
     rotation = asyncio.create_task(task_done(node, "rotate", "app", 3601))

@@ -76,6 +76,7 @@ async def test_renewals_follow_config_lease(node):
 
 
 async def test_a_user_whose_making_was_cut_off_at_any_call_is_removed(node, aws, moto):
+    await node.ask("update", "aws/config/root", max_retries=0)
     for number, how in itertools.product(range(1, 6), ("before", "after")):
         aws.begin(**{f"n{number}": how})
         assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemAway)
@@ -138,16 +139,49 @@ async def test_the_making_goes_on_when_aws_finds_the_new_user(node, aws, monkeyp
     await remove_all(node)
 
 
-async def test_a_user_with_more_than_we_gave_it_stays_until_that_is_gone(node, aws, moto):
-    made = await node.ask("read", "aws/creds/s3")
-    aws.begin(n9="DeleteConflict")
-    refusal = await node.refusal("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
-    assert "DeleteConflict" in refusal.messages[0]
+async def test_a_console_password_is_deleted_or_named(node, aws, moto):
+    lease_id = (await node.ask("read", "aws/creds/s3")).secret.lease_id
+    (user,) = there(moto)
+    moto.call("iam", "CreateLoginProfile", UserName=user, Password="its-own")
+    aws.denied = {"DeleteLoginProfile", "ListMFADevices"}
+    refusal = await node.refusal("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    assert "DeleteConflict: Cannot delete entity, must delete login profile first." in refusal.messages[0]
+    aws.denied = {"ListMFADevices"}
+    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    assert not there(moto)
+
+
+async def test_revocation_reads_every_page(node, aws, moto):
+    await node.ask("read", "aws/creds/s3")
+    moto.call("iam", "CreateAccessKey", UserName=there(moto)[0])
+    aws.page_size = 1
+    await remove_all(node)
+    assert (aws.actions.count("DeleteAccessKey"), there(moto)) == (2, [])
+
+
+async def test_a_5xx_is_retried_unless_the_call_creates_something(node, aws):
+    aws.begin(n2="after", n4="before")
+    await node.ask("read", "aws/creds/s3")
+    assert aws.actions == ["CreateUser", *["AttachUserPolicy"] * 2, *["PutUserPolicy"] * 2, *MAKING[3:]]
+    aws.begin(n5="after")
+    assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemAway)
+    assert aws.actions == MAKING
+    node.time += 61
     await remove_all(node)
 
 
-async def test_throttled_questions_are_asked_again(node, aws, monkeypatch):
-    monkeypatch.setattr("strongroom_node.engines.aws.engine.RETRY_SECONDS", 0.001)
+async def test_a_constant_name_serves_sessions_but_not_users(node, aws):
+    await node.ask("update", "aws/config/root", username_template="{{ .DisplayName }}-{{ .PolicyName }}")
+    await node.ask("update", "aws/roles/ci", credential_type="assumed_role", role_arns=READ.replace("policy", "role"))
+    await node.ask("read", "aws/creds/ci")
+    assert aws.calls[-1]["RoleSessionName"] == "token-ci"
+    assert "the same name each time" in (await node.refusal("read", "aws/creds/s3")).messages[0]
+    await node.ask("update", "aws/config/root", username_template="{{ random 65 }}")
+    assert "AWS accepts 1 to 64 characters" in (await node.refusal("read", "aws/creds/s3")).messages[0]
+    assert aws.actions == ["AssumeRole"]
+
+
+async def test_throttled_questions_are_asked_again(node, aws):
     aws.begin(n1="Throttling", n2="Throttling", n5="Throttling")
     await node.ask("read", "aws/creds/s3")
     assert aws.actions == ["CreateUser"] * 3 + ["AttachUserPolicy"] + ["PutUserPolicy"] * 2 + MAKING[3:]

@@ -1,17 +1,20 @@
-"""Replacing the keys of `config/root` by ones that nobody else knows.
+"""`config/rotate-root` of the aws engine and auth method: replace the configured access key with a new one.
 
 AWS makes the new key, shows its secret once, and takes a while to know it everywhere. So both keys are kept until AWS
-lets the new one in; then it is stored in `config/root`, and the old one deleted. Each step can be the last one of this
-node: a task goes on from the record.
+lets the new one in; then it is stored in the configuration, and the old one deleted. The node may stop after any
+step: a task resumes from the record.
 """
 
-from typing import Final
+import asyncio
+from functools import partial
+from typing import Any, ClassVar, Final
+from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.engines.aws.engine import ROOT, AWSEngine, as_answer
-from strongroom_node.engines.aws.users import MISSING
-from strongroom_node.sdk.aws import AWSRefused
+from strongroom_node.sdk.aws import MISSING, AWSRefused, describe_refusal, list_members
+from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records
@@ -24,6 +27,44 @@ KEYS_MAX: Final = 2
 
 TASK_SECONDS: Final = 30.0
 """After this time the task goes on with what its request did not finish."""
+
+KEY_TRIES: Final = 8
+KEY_POLL_SECONDS: Final = 1.0
+"""A new key is tried this often, at this interval. AWS usually accepts it within seconds."""
+
+
+class RootKeyEngine(Engine):
+    """A mount whose configuration holds an access key of an IAM user."""
+
+    root_records: ClassVar[Records[Any]]
+    """The configuration: a struct with `access_key` and `secret_key`."""
+
+    def __init__(self, context: MountContext) -> None:
+        """Create the lock that serializes rotations: two at once would delete each other's keys."""
+        super().__init__(context)
+        self.rotating_root = asyncio.Lock()
+
+    @property
+    def root_key(self) -> AWSKeys:
+        """The configured key; empty if the node's own credentials are used."""
+        config = self.root_records.get(self.view)
+        return AWSKeys("", "") if config is None else AWSKeys(config.access_key, config.secret_key)
+
+    async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
+        """Call the configured endpoint of IAM or STS with a key. Raises AWSRefused if AWS rejects the call."""
+        raise NotImplementedError
+
+    async def wait_for_key(self, keys: AWSKeys, *calls: tuple[str, str]) -> bool:
+        """Wait some seconds until AWS accepts a new key for each service and action, and return whether it does."""
+        for _ in range(KEY_TRIES):
+            try:
+                for service, action in calls:
+                    await self.call_with_key(keys, service, action)
+            except AWSRefused:
+                await asyncio.sleep(KEY_POLL_SECONDS)
+            else:
+                return True
+        return False
 
 
 class NotYet(Unavailable):
@@ -46,12 +87,12 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 CHANGE: Final = Records("root-rotation", Change)
 
 
-async def _rotate(engine: AWSEngine, _request: Request) -> Response | None:
+async def _rotate(engine: RootKeyEngine, _request: Request) -> Response | None:
     """Make a new key and wait until AWS lets it in."""
     engine.system.connection().require()
     async with engine.rotating_root:
         change = CHANGE.get(engine.view)
-        if change is not None and engine.root().access_key not in {change.old_access_key, change.access_key}:
+        if change is not None and engine.root_key.access_key not in {change.old_access_key, change.access_key}:
             await _finish(engine)  # that was for other keys: those of today are to be replaced
             change = None
         change = change or await _begin(engine)
@@ -63,25 +104,25 @@ async def _rotate(engine: AWSEngine, _request: Request) -> Response | None:
         return answer
 
 
-async def _begin(engine: AWSEngine) -> Change:
+async def _begin(engine: RootKeyEngine) -> Change:
     """A new key, stored. Raises BadRequest if there can be none."""
-    root = engine.root()
+    root, path = engine.root_key, engine.root_records.folder
     if not root.access_key:
         raise BadRequest("Cannot call config/rotate-root when either access_key or secret_key is empty")
     try:
-        user = (await engine.iam("rotate", "GetUser")).findtext(".//{*}User/{*}UserName", "")
+        user = (await engine.call_with_key(root, "iam", "GetUser")).findtext(".//{*}User/{*}UserName", "")
         if not user:
-            raise BadRequest("the keys of config/root belong to the AWS account itself: make a user for them")
+            raise BadRequest(f"the keys of {path} belong to the AWS account itself: make a user for them")
         keys = await _keys_of(engine, user)
         if len(keys) >= KEYS_MAX:
             raise BadRequest(
                 f"AWS takes two keys of a user, and {user} has {' and '.join(keys)} already. "
-                f"{root.access_key} is the one of config/root: delete the other one"
+                f"{root.access_key} is the one of {path}: delete the other one"
             )
         await engine.system.require_active()
-        made = await engine.iam("rotate", "CreateAccessKey", UserName=user)
+        made = await engine.call_with_key(root, "iam", "CreateAccessKey", UserName=user)
     except AWSRefused as error:
-        raise as_answer(error) from None
+        raise BadRequest(describe_refusal(error)) from None
     access_key, secret_key = (made.findtext(f".//{{*}}{name}", "") for name in ("AccessKeyId", "SecretAccessKey"))
     change = Change(user=user, old_access_key=root.access_key, access_key=access_key, secret_key=secret_key)
     with engine.view.transaction() as tx:
@@ -91,36 +132,34 @@ async def _begin(engine: AWSEngine) -> Change:
     return change
 
 
-async def _keys_of(engine: AWSEngine, user: str) -> list[str]:
-    listed = await engine.iam("rotate", "ListAccessKeys", UserName=user)
-    return [key.text or "" for key in listed.iterfind(".//{*}AccessKeyId")]
+async def _keys_of(engine: RootKeyEngine, user: str) -> list[str]:
+    members = await list_members(partial(engine.call_with_key, engine.root_key, "iam", "ListAccessKeys", UserName=user))
+    return [key.findtext("{*}AccessKeyId", "") for key in members]
 
 
-async def _finish(engine: AWSEngine) -> None:
+async def _finish(engine: RootKeyEngine) -> None:
     """Go on with a rotation from wherever it is. Raises NotYet."""
     change = CHANGE.get(engine.view)
     if change is None:
         return
-    if engine.root().access_key == change.old_access_key:
-        if not await engine.is_known(
-            change.access_key, change.secret_key, ("iam", "GetUser"), ("sts", "GetCallerIdentity")
-        ):
+    new_key = AWSKeys(change.access_key, change.secret_key)
+    if engine.root_key.access_key == change.old_access_key:
+        if not await engine.wait_for_key(new_key, ("iam", "GetUser"), ("sts", "GetCallerIdentity")):
             raise NotYet("AWS does not know the new key yet")
         await _take_over(engine, change)
     # Somebody may have configured other keys meanwhile: then it is the new one that nobody needs.
-    is_used = engine.root().access_key == change.access_key
-    signing = msgspec.structs.replace(engine.root(), access_key=change.access_key, secret_key=change.secret_key)
+    is_used = engine.root_key.access_key == change.access_key
     unneeded = change.old_access_key if is_used else change.access_key
     await engine.system.require_active()
     try:
-        await engine.ask(signing, "iam", "rotate", "DeleteAccessKey", UserName=change.user, AccessKeyId=unneeded)
+        await engine.call_with_key(new_key, "iam", "DeleteAccessKey", UserName=change.user, AccessKeyId=unneeded)
     except AWSRefused as error:
         if is_used and error.code != MISSING:
             raise
     await _forget(engine, change)
 
 
-async def _forget(engine: AWSEngine, change: Change) -> None:
+async def _forget(engine: RootKeyEngine, change: Change) -> None:
     with engine.view.transaction() as tx:
         if CHANGE.get(tx) == change:
             CHANGE.put(tx, "", change, None)
@@ -128,17 +167,17 @@ async def _forget(engine: AWSEngine, change: Change) -> None:
     await tx.commit()
 
 
-async def _take_over(engine: AWSEngine, change: Change) -> None:
+async def _take_over(engine: RootKeyEngine, change: Change) -> None:
     """Store the new key as the one to use, unless somebody has configured another one."""
     with engine.view.transaction() as tx:
-        before = ROOT.get(tx)
+        before = engine.root_records.get(tx)
         if before is not None and before.access_key == change.old_access_key:
             after = msgspec.structs.replace(before, access_key=change.access_key, secret_key=change.secret_key)
-            ROOT.put(tx, "", before, after)
+            engine.root_records.put(tx, "", before, after)
     await tx.commit()
 
 
-async def _go_on(engine: AWSEngine, _name: str) -> None:
+async def _go_on(engine: RootKeyEngine, _name: str) -> None:
     """Finish a rotation, or give it up if somebody has deleted the new key: AWS shows it after so long."""
     async with engine.rotating_root:
         try:
@@ -157,6 +196,6 @@ PATHS = (
         "config/rotate-root",
         update=_rotate,
         where=Where.ACTIVE,
-        help="Replace the keys of config/root by ones that nobody knows.",
+        help="Replace the configured access key with one that only this cluster knows.",
     ),
 )
