@@ -4,6 +4,7 @@ import os
 import ssl
 from collections.abc import Mapping
 from typing import Any, Final
+from urllib.parse import unquote
 
 from msgspec.structs import replace
 
@@ -11,7 +12,7 @@ from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.addresses import PASSWORD
-from strongroom_node.engines.database.plugins.port import PasswordWrong
+from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordWrong
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, USERS, Config
 from strongroom_node.engines.database.root import ROTATE, SHOWN_SECONDS
 from strongroom_node.engines.database.rotating import (
@@ -59,7 +60,7 @@ FIELDS: Final[Mapping[str, Field]] = {
     "max_connection_lifetime": Duration("After how long a session is replaced; never if 0."),
     "max_open_connections": Int("Taken, without effect: there is one session for changes."),
     "max_idle_connections": Int("Taken, without effect."),
-    "disable_escaping": Bool("Taken, without effect: nothing needs escaping."),
+    "disable_escaping": Bool("Whether `password` is already percent-encoded for a PostgreSQL URL."),
 }
 
 REPLACED: Final = "rotate-root has replaced the password that was given last: only another one is taken"
@@ -92,9 +93,10 @@ def decide(before: Config | None, request: Request) -> Config:
     if not config.connection_url:
         raise BadRequest("error creating database object: connection_url cannot be empty")
     url = plugin.read_url(config.connection_url)
+    if url.unsupported and (before is None or before.connection_url != url.template):
+        raise BadRequest(url.unsupported)
     given = config.root.given
-    username = url.username if url.username not in {"", "{{username}}"} else request.get("username", given.username)
-    password = url.password if url.password not in {"", PASSWORD} else request.get("password")
+    username, password = _choose_credentials(url, request, config)
     if username != given.username or not (password is None or config.was_replaced(password)):
         account = Account(username=username, password=given.password if password is None else password)
         config = replace(config, root=config.root if account == given else Passwords(given=account), written=b"")
@@ -106,6 +108,17 @@ def decide(before: Config | None, request: Request) -> Config:
     read(config.root_rotation_statements, plugin.dialect)
     new_name(config.username_template, plugin, "display", "role", 0.0)
     return replace(config, connection_url=url.template)
+
+
+def _choose_credentials(url: ConnectionURL, request: Request, config: Config) -> tuple[str, str | None]:
+    """Return the username, and the password if one is given. Those in the URL override the fields, as in Vault."""
+    username, password = request.get("username", config.root.given.username), request.get("password")
+    if password and url.password == PASSWORD and url.is_percent_encoded and config.disable_escaping:
+        password = unquote(password)  # Vault puts it into the URL as it is, and its driver decodes it
+    return (
+        username if url.username in {"", USERNAME} else url.username,
+        password if url.password in {"", PASSWORD} else url.password,
+    )
 
 
 def _certificate_with_key(request: Request) -> dict[str, str]:

@@ -2,10 +2,12 @@
 
 import pytest
 from support.certificates import Authority
+from support.database_server import ADMIN, ADMIN_PASSWORD
 from support.node import running_node
 
 from strongroom_node.engines.database.plugins.addresses import read_mysql, read_postgresql
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage import conninfo
 
 SAFE = "postgresql://{{username}}:{{password}}@one/app"
 
@@ -28,9 +30,84 @@ def test_a_password_is_taken_out_of_its_place(url):
         "host=one password=secret options={{password}}",
     ],
 )
-def test_a_password_anywhere_else_is_refused(url):
-    with pytest.raises(BadRequest, match="has a password"):
-        read_postgresql(url)
+def test_a_password_anywhere_else_is_taken_out_too(url):
+    parsed = read_postgresql(url)
+    assert (parsed.password, parsed.template) == ("secret", url.replace("secret", "{{password}}"))
+
+
+@pytest.mark.parametrize(
+    ("url", "hosts", "tls"),
+    [
+        ("me:a:b@c@unix(/run/mysqld/mysqld.sock)/app?tls=0", [("/run/mysqld/mysqld.sock", 3306)], "disable"),
+        ("me:a:b@c@tcp([::1]:1,two)/app?tls=1", [("::1", 1), ("two", 3306)], "verify-full"),
+        ("me:a:b@c@/app?parseTime=true&tls=False", [("localhost", 3306)], "disable"),
+    ],
+)
+def test_mysql_urls_are_parsed_as_the_go_driver_does(url, hosts, tls):
+    parsed = read_mysql(url)
+    assert (list(parsed.address.hosts), parsed.address.tls, parsed.address.database) == (hosts, tls, "app")
+    assert (parsed.username, parsed.password, parsed.template) == ("me", "a:b@c", url.replace("a:b@c", "{{password}}"))
+
+
+@pytest.mark.parametrize("option", ["sslrootcert", "sslkey", "passfile", "servicefile", "sslcrl"])
+def test_no_file_of_the_node_is_read(option):
+    with pytest.raises(BadRequest, match=f"{option} would be a file of the node"):
+        read_postgresql(f"{SAFE}?{option}=/a/file")
+
+
+def test_the_system_cas_may_be_named():
+    assert read_postgresql(f"{SAFE}?sslrootcert=system").address.tls == "verify-full"
+
+
+@pytest.fixture
+async def configure():
+    """Return a function that writes a connection, which logs in, and returns what is read back."""
+    async with running_node() as node:
+        await node.ask("update", "sys/mounts/database", type="database")
+
+        async def write(url, plugin_name="postgresql-database-plugin", **fields):
+            await node.ask("update", "database/config/db", plugin_name=plugin_name, connection_url=url, **fields)
+            return (await node.ask("read", "database/config/db")).data["connection_details"]
+
+        yield write
+
+
+@pytest.mark.parametrize(
+    ("url", "fields"),
+    [
+        ("host=127.0.0.1 port=PORT dbname=app user=odd@srv password='p@ %41'", {}),
+        ("postgres://127.0.0.1:PORT/app?user=odd@srv&password=p@%20%2541", {}),
+        ("postgres://{{username}}@srv:{{password}}@127.0.0.1:PORT/app", {"username": "odd", "password": "p@ %41"}),
+        ("postgres://odd@srv:{{password}}@127.0.0.1:PORT/app", {"password": "p%40%20%2541", "disable_escaping": True}),
+        ("host=127.0.0.1 port=PORT dbname=app user=odd@srv password={{password}}", {"password": "p@ %41", "disable_escaping": True}),
+        ("postgres://odd@srv@127.0.0.1:PORT/app?default_query_exec_mode=exec&statement_cache_capacity=0&sslsni=0&channel_binding=prefer", {"password": "p@ %41"}),
+    ],
+)  # fmt: skip
+async def test_every_way_to_give_credentials_logs_in_and_shows_no_password(configure, postgres, ask, url, fields):
+    ask("""DROP ROLE IF EXISTS "odd@srv"; CREATE ROLE "odd@srv" LOGIN PASSWORD 'p@ %41'""")
+    details = await configure(url.replace("PORT", str(postgres.port)), **fields)
+    assert "p@" not in str(details)
+    assert details["username"] == fields.get("username", "odd@srv")
+
+
+async def test_an_unknown_parameter_is_named(configure, postgres):
+    with pytest.raises(BadRequest, match='unrecognized configuration parameter "ssl_mode"'):
+        await configure(f"{postgres.url}&ssl_mode=require")
+
+
+async def test_a_requirement_that_cannot_be_met_is_rejected_unless_it_is_already_stored(configure, monkeypatch):
+    url = f"{SAFE}?channel_binding=require"
+    with pytest.raises(BadRequest, match="requires channel_binding, which is not supported"):
+        await configure(url, verify_connection=False)
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(conninfo, "_REQUIREMENTS", {})
+        await configure(url, verify_connection=False)
+    assert (await configure(url, username="other", verify_connection=False))["username"] == "other"
+
+
+async def test_mysql_is_reached_through_its_socket(configure, mariadb):
+    url = f"{ADMIN}:{ADMIN_PASSWORD}@unix({mariadb.home}/socket)/app?tls=0"
+    assert (await configure(url, "mysql-database-plugin"))["username"] == ADMIN
 
 
 @pytest.mark.parametrize("host", ["one..example", "a" * 64, "one%0Aexample"])

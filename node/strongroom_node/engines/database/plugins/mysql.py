@@ -221,7 +221,8 @@ class MySQL:
             connection = _Connection(
                 host=host,
                 port=port,
-                user=username,
+                unix_socket=host if host.startswith("/") else None,
+                user=address.format_username(username),
                 password=password.encode().decode("latin-1"),  # the driver sends these characters as bytes
                 db=address.database or None,
                 ssl=client_context(mode, tls),

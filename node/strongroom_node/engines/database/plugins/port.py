@@ -9,6 +9,7 @@ from strongroom_node.sdk.errors import BadRequest, SystemRefused
 
 SILENCE_SECONDS: Final = 5
 """After so long without a statement the database ends a change that has begun; a statement may take as long."""
+USERNAME: Final = "{{username}}"
 
 
 class StatementRefused(BadRequest):
@@ -28,6 +29,12 @@ class Address:
     tls: str = ""
     """In the words of the plugin."""
     settings: tuple[tuple[str, str], ...] = ()
+    username_format: str = USERNAME
+    """The name to log in with, where the URL has text around `{{username}}`."""
+
+    def format_username(self, username: str) -> str:
+        """Return the name with which a user logs in."""
+        return self.username_format.replace(USERNAME, username)
 
     @property
     def shown_hosts(self) -> str:
@@ -43,6 +50,9 @@ class ConnectionURL:
     address: Address
     username: str
     password: str = field(repr=False)
+    unsupported: str = ""
+    """Why a requirement of the URL cannot be met. Earlier releases stored such URLs, and those stay usable."""
+    is_percent_encoded: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -197,11 +197,13 @@ class PostgreSQL:
 
     async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> PostgreSQLSession:
         """Log in; of several hosts, to the first that takes writes."""
-        with _errors(username=username):
+        login = address.format_username(username)
+        written = "\n".join((address.database, *(name for name, _ in address.settings)))  # errors may show these
+        with _errors(Change(login, written=written), login):
             connection = await asyncpg.connect(
                 host=[host for host, _ in address.hosts],
                 port=[port for _, port in address.hosts],
-                user=username,
+                user=login,
                 password=password,
                 database=address.database or username,
                 ssl=_tls(address.tls, tls),
