@@ -10,7 +10,7 @@ from strongroom_node.engines.ssh import keypair
 from strongroom_node.engines.ssh.engine import SSHEngine
 from strongroom_node.engines.ssh.keypair import Private
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Int, Text
+from strongroom_node.sdk.fields import Bool, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
@@ -107,6 +107,16 @@ async def read_public(engine: SSHEngine, _request: Request) -> Response | None:
     return Response(raw=Answer(200, authority_of(engine).public.strip().encode() + b"\n", "text/plain"))
 
 
+async def reject_dynamic_keys(_engine: SSHEngine, _request: Request) -> Response | None:
+    """Explain that there are no dynamic keys to tidy."""
+    raise BadRequest(
+        "dynamic SSH keys are not supported, so there are none to tidy; use a role with key_type=ca or otp"
+    )
+
+
+_MANAGED_KEY: Final = Unsupported("Managed keys are not supported; generate or import the CA key.")
+_SNAPSHOT: Final = Unsupported("Single records cannot be read from a snapshot; restore the whole snapshot.", query=True)
+
 PATHS = (
     *AUTHORITY.paths(
         "config/ca",
@@ -116,6 +126,10 @@ PATHS = (
             "key_bits": Int("Their bits; 0 for the type's default.", default=0),
             "private_key": Text("The private key in PEM.", secret=True),
             "public_key": Text("The public key as OpenSSH writes it."),
+            "managed_key_id": _MANAGED_KEY,
+            "managed_key_name": _MANAGED_KEY,
+            "read_snapshot_id": _SNAPSHOT,
+            "recover_snapshot_id": _SNAPSHOT,
         },
         read=read,
         write=configure,
@@ -123,4 +137,5 @@ PATHS = (
         help="Configure the keys that sign.",
     ),
     Path("public_key", read=read_public, unauthenticated=True, help="Read the public key that is to be trusted."),
+    Path("tidy/dynamic-keys", delete=reject_dynamic_keys, help="Not supported: dynamic keys are obsolete."),
 )

@@ -50,10 +50,13 @@ def sign(contents: Contents, authority: Private, signer: str) -> str:
         .public_key(contents.public)
         .serial(contents.serial)
         .key_id(contents.key_id.encode())
-        .valid_principals([name.encode() for name in contents.principals])
         .valid_after(contents.begins)
         .valid_before(contents.ends)
     )
+    if contents.principals:
+        builder = builder.valid_principals([name.encode() for name in contents.principals])
+    else:
+        builder = builder.valid_for_all_principals()  # type: ignore[no-untyped-call]  # not annotated in the library
     for name, value in contents.critical_options.items():
         builder = builder.add_critical_option(name.encode(), value.encode())
     for name, value in contents.extensions.items():

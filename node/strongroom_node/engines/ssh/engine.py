@@ -37,6 +37,7 @@ class SigningRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     max_ttl: int = 0
     not_before_duration: int = 30
     ttl: int = 0
+    allow_empty_principals: bool = False
 
 
 class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="key_type", tag="otp"):

@@ -102,6 +102,7 @@ _FIELDS: Final[dict[str, Field]] = {
     # certificates
     "allow_user_certificates": Bool("Whether keys of users are signed."),
     "allow_host_certificates": Bool("Whether keys of hosts are signed."),
+    "allow_empty_principals": Bool("Whether a certificate may have no principals, which makes it valid for all."),
     "allowed_users_template": Bool("Whether `allowed_users` has identity templates."),
     "default_user_template": Bool("Whether `default_user` has identity templates."),
     "allowed_domains": Text("Domains of hosts, with commas; * for all."),

@@ -153,14 +153,14 @@ def _principals(engine: SSHEngine, request: Request, role: SigningRole) -> list[
         asked = words(role.default_user)
         if role.default_user_template:
             asked = [_filled(engine, request, text) for text in asked]
-    if not asked:
+    if not asked and not role.allow_empty_principals:
         raise BadRequest(
             "refusing to issue unsafe, globally-valid certificate with no principals specified; set valid_principals "
-            "or default_user"
+            "or default_user, or allow_empty_principals on the role"
         )
     if len(asked) > PRINCIPALS_MAX:
         raise BadRequest(f"a certificate has at most {PRINCIPALS_MAX} principals")
-    if allowed.strip() == "*":
+    if not asked or allowed.strip() == "*":
         return asked
     names = frozenset(words(allowed))
     if is_templated:

@@ -82,3 +82,11 @@ async def test_an_rsa_key_is_tried_without_holding_up_everybody(ssh):
             read(good["private_key"])
         costs.append(time.thread_time() - began)
     assert costs[1] < costs[0] / 4
+
+
+async def test_features_that_are_not_supported_are_rejected_by_name(ssh):
+    for name in ("managed_key_name", "managed_key_id", "recover_snapshot_id"):
+        with pytest.raises(BadRequest, match=name):
+            await ssh.request("update", "config/ca", {name: "x"})
+    with pytest.raises(BadRequest, match="dynamic SSH keys"):
+        await ssh.request("delete", "tidy/dynamic-keys")

@@ -207,3 +207,13 @@ async def test_rsa_works_off_the_event_loop(ssh):
     before = ssh.system.blocking_calls
     await signed(ssh, valid_principals="u")
     assert ssh.system.blocking_calls == before + 1
+
+
+@pytest.mark.parametrize("cert_type", ["user", "host"])
+async def test_a_role_may_allow_empty_principals(ssh, role, cert_type):
+    await role(allow_host_certificates=True)
+    await refused(ssh, "allow_empty_principals", cert_type=cert_type)
+    await role(allow_host_certificates=True, allow_empty_principals=True)
+    assert (await ssh.body("read", "roles/r"))["allow_empty_principals"] is True
+    assert (await signed(ssh, cert_type=cert_type)).valid_principals == []
+    await refused(ssh, "not configured to allow any principals", cert_type=cert_type, valid_principals="root")
