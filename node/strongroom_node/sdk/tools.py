@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, FieldInvalid, Int, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, FieldInvalid, Ignored, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -94,6 +94,7 @@ _RANDOM_FIELDS: Final[dict[str, Field]] = {
     "bytes": Int("How many bytes.", default=RANDOM_BYTES_DEFAULT),
     "format": Text("hex or base64.", default="base64"),
     "source": Text("platform, seal or all.", default="platform"),
+    "drbg": Ignored("Random bytes always come from the kernel's generator."),
 }
 _HASH_FIELDS: Final[dict[str, Field]] = {
     "input": Text("What to hash, in base64.", required=True, max_length=BULK_LENGTH_MAX),

@@ -5,7 +5,7 @@ barrier vouches that they are the same: OpenSSL's own check of an RSA-4096 key s
 """
 
 from abc import ABC, abstractmethod
-from typing import Final, cast
+from typing import ClassVar, Final, cast
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
@@ -26,6 +26,7 @@ SEED_BYTES: Final = 32
 Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
+PADDING_SCHEMES: Final = ("oaep", "pkcs1v15")
 _OAEP: Final = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
 _NO_PRIVATE_TO_SIGN: Final = "requested version for signing does not contain a private part"
 _NO_PRIVATE_TO_DECRYPT: Final = "cannot decrypt ciphertext, key version does not have a private counterpart"
@@ -113,6 +114,13 @@ class RSAVersion(SigningVersion):
     """RSA: OAEP with SHA-256, and signatures with PSS or PKCS#1 v1.5."""
 
     __slots__ = ()
+    _encryption_padding: ClassVar[padding.AsymmetricPadding] = _OAEP
+
+    def with_padding(self, scheme: str) -> KeyVersion:
+        """Return this version as it encrypts and decrypts with `oaep` or `pkcs1v15`. Raises BadRequest."""
+        if scheme not in PADDING_SCHEMES:
+            raise BadRequest(f"unknown padding scheme: {scheme[:32]}; use oaep or pkcs1v15")
+        return self if scheme == "oaep" else _PKCS1v15Version(self)
 
     def seal(
         self,
@@ -125,7 +133,7 @@ class RSAVersion(SigningVersion):
         """Encrypt a message that is short enough."""
         _refuse_associated(key, associated)
         try:
-            return cast("rsa.RSAPublicKey", self.public()).encrypt(plaintext, _OAEP)
+            return cast("rsa.RSAPublicKey", self.public()).encrypt(plaintext, self._encryption_padding)
         except ValueError:
             raise BadRequest("failed to RSA encrypt the plaintext: message too long for RSA key size") from None
 
@@ -134,7 +142,7 @@ class RSAVersion(SigningVersion):
         _refuse_associated(key, associated)
         private = cast("rsa.RSAPrivateKey", self.private(_NO_PRIVATE_TO_DECRYPT))
         try:
-            return private.decrypt(blob, _OAEP)
+            return private.decrypt(blob, self._encryption_padding)
         except ValueError:
             raise BadRequest("failed to RSA decrypt the ciphertext: decryption error") from None
 
@@ -175,6 +183,34 @@ class RSAVersion(SigningVersion):
         if how.salt == SALT_AUTO:
             return padding.PSS(padding.MGF1(how.hash), longest if is_new else padding.PSS.AUTO)
         return padding.PSS(padding.MGF1(how.hash), how.hash.digest_size if how.salt == SALT_HASH else how.salt)
+
+
+class _PKCS1v15Version(RSAVersion):
+    """An RSA version that encrypts with PKCS#1 v1.5, for systems without OAEP.
+
+    OpenSSL decrypts an invalid ciphertext to pseudorandom bytes (implicit rejection), so there is no padding oracle.
+    """
+
+    __slots__ = ("_oaep",)
+    _encryption_padding = padding.PKCS1v15()
+
+    def __init__(self, oaep: RSAVersion) -> None:
+        super().__init__(oaep.stored)
+        self._oaep = oaep
+
+    def _load(self) -> Private:
+        return self._oaep.private()
+
+    def open(self, key: Key, blob: bytes, context: bytes, associated: bytes) -> bytes:
+        """Decrypt, trying OAEP first.
+
+        Earlier releases ignored `padding_scheme` and encrypted with OAEP. Implicit rejection would turn those
+        ciphertexts into garbage without an error.
+        """
+        try:
+            return self._oaep.open(key, blob, context, associated)
+        except BadRequest:
+            return super().open(key, blob, context, associated)
 
 
 def _refuse_associated(key: Key, associated: bytes) -> None:

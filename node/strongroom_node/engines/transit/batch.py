@@ -80,6 +80,17 @@ def read_items(request: Request, kind: type[T]) -> list[T]:
         raise BadRequest(f"failed to parse batch input: {error}") from error
 
 
+def inherit_fields(request: Request, items: list[One], *names: str) -> list[One]:
+    """Apply the named fields of the request to the items that do not set them."""
+    defaults = {name: request.fields[name] for name in names if request.fields.get(name)}
+    if not defaults:
+        return items
+    return [
+        msgspec.structs.replace(item, **{name: getattr(item, name) or value for name, value in defaults.items()})
+        for item in items
+    ]
+
+
 def _without_nulls(item: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in item.items() if value is not None}
 

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.engines.transit import record
 from strongroom_node.engines.transit.engine import CONFIG, KEYS, TransitEngine, delete_versions, put_new_version
-from strongroom_node.engines.transit.keys import describe
+from strongroom_node.engines.transit.keys import MANAGED_KEY_FIELDS, describe
 from strongroom_node.engines.transit.record import Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
@@ -129,7 +129,12 @@ PATHS = (
         update=configure,
         help="Configure a key.",
     ),
-    Path("keys/{name}/rotate", fields={"name": _NAME}, update=rotate, help="Add a version to a key."),
+    Path(
+        "keys/{name}/rotate",
+        fields={"name": _NAME, **MANAGED_KEY_FIELDS},
+        update=rotate,
+        help="Add a version to a key.",
+    ),
     Path(
         "keys/{name}/trim",
         fields={"name": _NAME, "min_available_version": Int("Oldest version to keep.")},

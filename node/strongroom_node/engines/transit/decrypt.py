@@ -15,13 +15,21 @@ from strongroom_node.engines.transit.batch import (
     answer,
     answer_with_status,
     check_contexts,
+    inherit_fields,
     is_batch,
     read_items,
     refused,
     run_many,
     run_one,
 )
-from strongroom_node.engines.transit.encrypt import ASSOCIATED_INVALID, ITEM_FIELDS, NOT_FOUND, Target, target_of
+from strongroom_node.engines.transit.encrypt import (
+    ASSOCIATED_INVALID,
+    ITEM_FIELDS,
+    NOT_FOUND,
+    PADDING_FIELD,
+    Target,
+    target_of,
+)
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.material import KeyVersion
 from strongroom_node.engines.transit.record import Key
@@ -38,12 +46,15 @@ _MISSING: Final = "missing ciphertext to decrypt"
 
 
 class Sealed(Item, frozen=True, kw_only=True, gc=False):
-    """One ciphertext to decrypt. `key_version` counts for rewrapping only."""
+    """One ciphertext to decrypt. `key_version` and the last two padding schemes apply to rewrapping only."""
 
     ciphertext: str = ""
     context: str | None = None
     associated_data: str | None = None
     key_version: int = 0
+    padding_scheme: str | None = None
+    decrypt_padding_scheme: str | None = None
+    encrypt_padding_scheme: str | None = None
 
 
 class Source(msgspec.Struct, frozen=True):
@@ -53,13 +64,14 @@ class Source(msgspec.Struct, frozen=True):
     version: KeyVersion
     body: str
 
-    def opened(self, context: bytes, associated: bytes) -> bytes:
-        """The plaintext. Raises BadRequest."""
+    def opened(self, context: bytes, associated: bytes, padding: str | None) -> bytes:
+        """Return the plaintext. Raises BadRequest."""
         try:
             blob = decode_base64(self.body)
         except Base64Invalid:
             raise BadRequest("invalid ciphertext: could not decode base64") from None
-        return self.version.open(self.key, blob, context, associated)
+        version = self.version.with_padding(padding) if padding else self.version
+        return version.open(self.key, blob, context, associated)
 
 
 def _version_to_open(engine: TransitEngine, key: Key, number: int) -> KeyVersion:
@@ -84,7 +96,7 @@ def _source_of(find: Callable[[int], KeyVersion], key: Key, item: Sealed) -> Sou
 def _decrypted(item: Sealed, source: Source) -> Result:
     context = decoded(item.context) if item.context else b""
     associated = decoded(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b""
-    return {"plaintext": json_base64(source.opened(context, associated))}
+    return {"plaintext": json_base64(source.opened(context, associated, item.padding_scheme))}
 
 
 def _single(request: Request) -> Sealed:
@@ -94,6 +106,9 @@ def _single(request: Request) -> Sealed:
         context=fields.get("context"),
         associated_data=fields.get("associated_data"),
         key_version=fields.get("key_version", 0),
+        padding_scheme=fields.get("padding_scheme"),
+        decrypt_padding_scheme=fields.get("decrypt_padding_scheme"),
+        encrypt_padding_scheme=fields.get("encrypt_padding_scheme"),
     )
 
 
@@ -110,7 +125,7 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
-    items = read_items(request, Sealed)
+    items = inherit_fields(request, read_items(request, Sealed), "padding_scheme")
     check_contexts([item.context for item in items])
     key = engine.usable(request.fields["name"], NOT_FOUND)
     is_slow = key.kind.is_rsa
@@ -129,12 +144,14 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
 def _rewrapped(item: Sealed, ends: tuple[Source, Target]) -> Result:
     source, target = ends
     context, associated = decoded(item.context), decoded(item.associated_data, ASSOCIATED_INVALID)
-    return target.sealed(source.opened(context, associated), context, associated)
+    plaintext = source.opened(context, associated, item.decrypt_padding_scheme)
+    return target.sealed(plaintext, context, associated, item.encrypt_padding_scheme)
 
 
 async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
     """Encrypt ciphertexts anew; the caller never sees a plaintext."""
     items = read_items(request, Sealed) if is_batch(request) else [_single(request)]
+    items = inherit_fields(request, items, "decrypt_padding_scheme", "encrypt_padding_scheme")
     if not is_batch(request) and not items[0].ciphertext:
         raise BadRequest(_MISSING)
     check_contexts([item.context for item in items])
@@ -167,6 +184,8 @@ PATHS = (
             **_FIELDS,
             **STATUS_FIELDS,
             "context": ITEM_FIELDS["context"],
+            "nonce": ITEM_FIELDS["nonce"],
+            "padding_scheme": PADDING_FIELD,
         },
         update=decrypt,
         where=Where.ANY,
@@ -174,7 +193,12 @@ PATHS = (
     ),
     Path(
         "rewrap/{name}",
-        fields={**_FIELDS, **ITEM_FIELDS},
+        fields={
+            **_FIELDS,
+            **ITEM_FIELDS,
+            "decrypt_padding_scheme": PADDING_FIELD,
+            "encrypt_padding_scheme": PADDING_FIELD,
+        },
         update=rewrap,
         where=Where.ANY,
         help="Encrypt ciphertexts anew with the newest version of their key.",

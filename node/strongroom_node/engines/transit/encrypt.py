@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.transit import record
+from strongroom_node.engines.transit.asymmetric import PADDING_SCHEMES
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
     STATUS_FIELDS,
@@ -14,6 +15,7 @@ from strongroom_node.engines.transit.batch import (
     Result,
     answer_with_status,
     check_contexts,
+    inherit_fields,
     is_batch,
     read_items,
     refused,
@@ -28,7 +30,7 @@ from strongroom_node.engines.transit.record import Key
 from strongroom_node.engines.transit.text import decoded, json_prefix, json_text
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Int, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text
 from strongroom_node.sdk.names import checked_name
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -47,6 +49,7 @@ class Plain(Item, frozen=True, kw_only=True, gc=False):
     context: str | None = None
     associated_data: str | None = None
     key_version: int = 0
+    padding_scheme: str | None = None
 
 
 class Target(msgspec.Struct, frozen=True):
@@ -58,9 +61,10 @@ class Target(msgspec.Struct, frozen=True):
     prefix: bytes
     random: Random
 
-    def sealed(self, plaintext: bytes, context: bytes, associated: bytes) -> Result:
-        """A plaintext encrypted. Raises BadRequest for a key that cannot."""
-        blob = self.version.seal(self.key, plaintext, context, associated, self.random)
+    def sealed(self, plaintext: bytes, context: bytes, associated: bytes, padding: str | None) -> Result:
+        """Encrypt a plaintext. Raises BadRequest for a key that cannot encrypt."""
+        version = self.version.with_padding(padding) if padding else self.version
+        blob = version.seal(self.key, plaintext, context, associated, self.random)
         return {"ciphertext": json_text(self.prefix, blob), "key_version": self.number}
 
 
@@ -76,6 +80,7 @@ def encrypted(item: Plain, target: Target) -> Result:
         decoded(item.plaintext),
         decoded(item.context) if item.context else b"",
         decoded(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b"",
+        item.padding_scheme,
     )
 
 
@@ -91,6 +96,7 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
         context=fields.get("context"),
         associated_data=fields.get("associated_data"),
         key_version=fields.get("key_version", 0),
+        padding_scheme=fields.get("padding_scheme"),
     )
     key = engine.key(fields["name"])
     if key is None:
@@ -101,7 +107,7 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
-    items = read_items(request, Plain)
+    items = inherit_fields(request, read_items(request, Plain), "padding_scheme")
     check_contexts([item.context for item in items])
     key = engine.key(request.fields["name"])
     if key is None:
@@ -154,7 +160,7 @@ async def data_key(engine: TransitEngine, request: Request) -> Response | None:
     key = engine.usable(request.fields["name"], NOT_FOUND)
     target = target_of(engine, key, int(request.get("key_version", 0)))
     made = random_bytes(bits // 8)
-    data = target.sealed(made, context, associated)
+    data = target.sealed(made, context, associated, request.fields.get("padding_scheme"))
     if form == "plaintext":
         data["plaintext"] = encode_base64(made)
     return Response(data=data)
@@ -163,7 +169,9 @@ async def data_key(engine: TransitEngine, request: Request) -> Response | None:
 ITEM_FIELDS: Final[dict[str, Field]] = {
     "context": Text("Context of a derived key, in base64."),
     "key_version": Int("Version to use; the newest if 0."),
+    "nonce": Ignored("Only Vault 0.6.1's convergent keys take a nonce; here it is part of the ciphertext."),
 }
+PADDING_FIELD: Final = Text("Padding of an RSA key: oaep or pkcs1v15.", default="oaep", choices=PADDING_SCHEMES)
 _ASSOCIATED_FIELD: Final = Text("Data to authenticate and not to encrypt, in base64.", max_length=BULK_LENGTH_MAX)
 
 PATHS = (
@@ -176,6 +184,8 @@ PATHS = (
             "name": Text("Name of the key."),
             "plaintext": Text("What to encrypt, in base64.", secret=True, max_length=BULK_LENGTH_MAX),
             "associated_data": _ASSOCIATED_FIELD,
+            "padding_scheme": PADDING_FIELD,
+            "iv": Ignored("AES-CBC keys are not supported, and no other key type takes an IV."),
             "type": Text("Type of the key if it is made by this request.", default=KIND_DEFAULT),
             "convergent_encryption": Bool("Whether a key made by this request encrypts the same to the same."),
         },
@@ -192,6 +202,7 @@ PATHS = (
             "plaintext": Text('"plaintext" to be shown the data key, "wrapped" to get it encrypted only.'),
             "name": Text("Name of the key."),
             "associated_data": _ASSOCIATED_FIELD,
+            "padding_scheme": PADDING_FIELD,
             "bits": Int("Bits of the data key: 128, 256 or 512.", default=256),
         },
         update=data_key,

@@ -20,7 +20,7 @@ from strongroom_node.engines.transit.kinds import (
 from strongroom_node.engines.transit.record import HKDF, Key
 from strongroom_node.engines.transit.text import decoded
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Int, Text
+from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text
 from strongroom_node.sdk.names import checked_name
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -222,6 +222,13 @@ async def _put_aside(engine: TransitEngine, request: Request, aside: bool, alrea
 
 
 _NAME: Final = Text("Name of the key.")
+MANAGED_KEY_FIELDS: Final = dict.fromkeys(
+    ("managed_key_id", "managed_key_name"), Ignored("Managed keys are not supported; the key is stored in this mount.")
+)
+_POST_QUANTUM_FIELDS: Final = dict.fromkeys(
+    ("parameter_set", "hybrid_key_type_ec", "hybrid_key_type_pqc"),
+    Ignored("It applies to post-quantum and hybrid key types, which are not supported."),
+)
 
 PATHS = (
     *KEYS.paths(
@@ -236,6 +243,8 @@ PATHS = (
             "auto_rotate_period": Duration("How often the key rotates by itself: 0 for never, or an hour or more."),
             "key_size": Int("Bytes of a key of type hmac."),
             "context": Text("Context whose public key is shown, in base64.", query=True),
+            **MANAGED_KEY_FIELDS,
+            **_POST_QUANTUM_FIELDS,
         },
         read=read,
         write=create,

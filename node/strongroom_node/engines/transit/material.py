@@ -83,6 +83,10 @@ class KeyVersion:
         """Decrypt what `seal` made. Raises BadRequest if it is not that."""
         raise BadRequest(f"message decryption not supported for key type {key.type}")
 
+    def with_padding(self, scheme: str) -> "KeyVersion":  # noqa: ARG002  -- only RSA has a padding scheme
+        """Return this version as it encrypts and decrypts with a padding scheme. Raises BadRequest."""
+        return self
+
 
 class CipherVersion(KeyVersion):
     """A version that encrypts with an AEAD."""

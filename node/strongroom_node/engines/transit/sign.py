@@ -24,20 +24,15 @@ from strongroom_node.engines.transit.mac import INPUT_INVALID, mac_algorithm, pr
 from strongroom_node.engines.transit.record import Key
 from strongroom_node.engines.transit.signing import HASH_DEFAULT, Signing, read_signing
 from strongroom_node.engines.transit.text import decoded, join, split
-from strongroom_node.sdk.encoding import (
-    Base64Invalid,
-    decode_base64,
-    decode_base64url,
-    encode_base64,
-    encode_base64url,
-)
+from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64, encode_base64url
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Int, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 CONTEXT_INVALID: Final = "failed to base64-decode context: "
+_PURE_ED25519: Final = "Only pure Ed25519 signatures are supported; make the context part of the input."
 
 
 class ToSign(Item, frozen=True, kw_only=True, gc=False):
@@ -45,6 +40,7 @@ class ToSign(Item, frozen=True, kw_only=True, gc=False):
 
     input: str | None = None
     context: str | None = None
+    signature_context: str | None = None
 
 
 class ToVerify(Item, frozen=True, kw_only=True, gc=False):
@@ -54,10 +50,18 @@ class ToVerify(Item, frozen=True, kw_only=True, gc=False):
     context: str | None = None
     signature: str | None = None
     hmac: str | None = None
+    signature_context: str | None = None
+
+
+def _decode_item(item: ToSign | ToVerify) -> tuple[bytes, bytes]:
+    """Return an item's input and derivation context. Raises BadRequest."""
+    if item.signature_context:
+        raise BadRequest(f"signature_context is not supported: {_PURE_ED25519}")
+    return decoded(item.input, INPUT_INVALID), decoded(item.context, CONTEXT_INVALID)
 
 
 def _signed(key: Key, version: SigningVersion, number: int, how: Signing, item: ToSign) -> Result:
-    data, context = decoded(item.input, INPUT_INVALID), decoded(item.context, CONTEXT_INVALID)
+    data, context = _decode_item(item)
     signer = version.for_context(key, context)
     signature = signer.sign(data, how)
     encode = encode_base64url if how.is_jws else encode_base64
@@ -68,7 +72,7 @@ def _signed(key: Key, version: SigningVersion, number: int, how: Signing, item: 
 
 
 def _verified(key: Key, version: SigningVersion, body: str, how: Signing, item: ToVerify) -> Result:
-    data, context = decoded(item.input, INPUT_INVALID), decoded(item.context, CONTEXT_INVALID)
+    data, context = _decode_item(item)
     try:
         signature = decode_base64url(body) if how.is_jws else decode_base64(body)
     except Base64Invalid:
@@ -191,12 +195,15 @@ _FIELDS: Final[dict[str, Field]] = {
     "signature_algorithm": Text("Of RSA: pss or pkcs1v15.", default="pss"),
     "marshaling_algorithm": Text("asn1, or jws for base64url and bare numbers.", default="asn1"),
     "salt_length": Text("Of RSA with pss: auto, hash or a number of bytes.", default="auto"),
+    "signature_context": Unsupported(_PURE_ED25519),
 }
 _SIGN_FIELDS: Final[dict[str, Field]] = {**_FIELDS, "key_version": Int("Version to use; the newest if 0.")}
 _VERIFY_FIELDS: Final[dict[str, Field]] = {
     **_FIELDS,
     "signature": Text("The signature as it came from signing."),
     "hmac": Text("The HMAC as it came from making it."),
+    "cmac": Unsupported("CMAC keys are not supported; use an HMAC."),
+    "mac_length": Ignored("It applies to CMAC keys, which are not supported."),
 }
 _ALGORITHM: Final = Text("Hash algorithm; wins over the body's.")
 

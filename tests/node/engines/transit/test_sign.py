@@ -321,3 +321,11 @@ async def test_hmac_batches(transit):
 async def test_hmacs_that_cannot_be(transit, path, fields, told):
     await transit.key()
     assert told in await transit.refusal("update", path, **fields)
+
+
+async def test_a_signature_context_is_never_dropped(transit):
+    await transit.key(type="ed25519")
+    item = {"input": "AA==", "signature_context": "AA=="}
+    assert "signature_context" in await transit.refusal("update", "sign/k", **item)
+    _, (result,) = await transit.batch("sign/k", [item])
+    assert "signature_context is not supported" in result["error"]
