@@ -63,8 +63,10 @@ def filled(addresses: Addresses, issuer: str, cluster: Cluster) -> Addresses:
 
 
 def addresses_of(engine: PKIEngine, name: str, issuer: OpenIssuer) -> Addresses:
-    """What certificates of an issuer say: its own addresses in place of all the mount's."""
-    own = issuer.stored.addresses or engine.mount_addresses()
+    """Return the URLs for an issuer's certificates: its own if it has any, otherwise the mount's."""
+    own = issuer.stored.addresses
+    if own is None or not own.has_urls:
+        own = engine.mount_addresses()
     return filled(own, name, engine.cluster()) if own.enable_templating else own
 
 
@@ -102,12 +104,12 @@ async def write_urls(engine: PKIEngine, request: Request) -> Response | None:
 
 async def read_cluster(engine: PKIEngine, _request: Request) -> Response | None:
     """Where the mount is found."""
-    return Response(data=records.shown(engine.cluster()))
+    return Response(data=_describe_cluster(engine.cluster()))
 
 
 async def write_cluster(engine: PKIEngine, request: Request) -> Response | None:
     """Change what is given."""
-    return Response(data=records.shown(await CLUSTER.change(engine, request, _changed_cluster)))
+    return Response(data=_describe_cluster(await CLUSTER.change(engine, request, _changed_cluster)))
 
 
 def _changed_cluster(before: Cluster | None, request: Request) -> Cluster:
@@ -115,7 +117,13 @@ def _changed_cluster(before: Cluster | None, request: Request) -> Cluster:
     for name, url in given.items():
         if url and not is_url(url):
             raise BadRequest(f"invalid, non-URL {name} given to cluster: {url[:200]}")
-    return updated(before or Cluster(), request, **given)
+    before = before or Cluster()
+    written = before.as_written | {name: request.fields[name] for name in given}
+    return updated(before, request, **given, as_written={name: url for name, url in written.items() if url[-1:] == "/"})
+
+
+def _describe_cluster(cluster: Cluster) -> dict[str, str]:
+    return {"path": cluster.path, "aia_path": cluster.aia_path, **cluster.as_written}
 
 
 FIELDS: Final[dict[str, Field]] = {

@@ -6,9 +6,10 @@ from typing import Any, Final
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.conditional import answer
 from strongroom_node.engines.pki.engine import LIST_CONFIG, PKIEngine
+from strongroom_node.engines.pki.inert import warn_of_inert_settings
 from strongroom_node.engines.pki.publishing import (
     authorities,
-    delta_of,
+    find_delta,
     find_lister,
     head_of,
     pieces,
@@ -19,7 +20,7 @@ from strongroom_node.engines.pki.records import ListConfig, ListHead
 from strongroom_node.sdk.certificates import pem
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest, Unavailable
-from strongroom_node.sdk.fields import Bool, Field, Text
+from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.path import Handler, Path
 from strongroom_node.sdk.records import updated
 from strongroom_node.sdk.request import Request
@@ -66,12 +67,15 @@ class _Pieces:
         """Nothing is held."""
 
 
-def _whole(engine: PKIEngine, request: Request, *, is_delta: bool) -> bytes:
-    """A list in one piece, b"" if there is none. Raises BadRequest if it is too long for that."""
+async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
+    """Return the delta CRL in DER, or b"" if the issuer has no CRL."""
+    delta = await find_delta(engine, _authority(engine, request))
+    return b"" if delta is None else delta.list
+
+
+def _load_complete(engine: PKIEngine, request: Request) -> bytes:
+    """Return the complete CRL in DER, or b"" if there is none. Raises BadRequest if it is too large for one piece."""
     authority = _authority(engine, request)
-    if is_delta:
-        delta = delta_of(engine, authority) if authority else None
-        return b"" if delta is None else delta.list
     head = head_of(engine, authority) if authority else None
     if head is None:
         return b""
@@ -86,56 +90,64 @@ async def read_der(engine: PKIEngine, request: Request) -> Response | None:
     head = head_of(engine, authority) if authority else None
     if head is not None and _size(head) > WHOLE_BYTES_MAX:
         return answer(engine, request, (authority, head.number), lambda: Stream(_Pieces(engine, authority, head), DER))
-    return _file(engine, request, DER, is_delta=False)
+    return _serve_complete(engine, request, DER)
 
 
 async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
     """The complete list in PEM."""
-    return _file(engine, request, PEM, is_delta=False)
+    return _serve_complete(engine, request, PEM)
 
 
 async def read_json(engine: PKIEngine, request: Request) -> Response | None:
     """The complete list in an answer of the usual form."""
-    return _data(_whole(engine, request, is_delta=False))
+    return _data(_load_complete(engine, request))
 
 
 async def read_delta_der(engine: PKIEngine, request: Request) -> Response | None:
     """What was revoked since the complete list, in DER."""
-    return _file(engine, request, DER, is_delta=True)
+    return await _serve_delta(engine, request, DER)
 
 
 async def read_delta_pem(engine: PKIEngine, request: Request) -> Response | None:
     """The same in PEM."""
-    return _file(engine, request, PEM, is_delta=True)
+    return await _serve_delta(engine, request, PEM)
 
 
 async def read_delta_json(engine: PKIEngine, request: Request) -> Response | None:
     """The same in an answer of the usual form."""
-    return _data(_whole(engine, request, is_delta=True))
+    return _data(await _load_delta(engine, request))
 
 
 async def read_text(engine: PKIEngine, request: Request) -> Response | None:
     """An issuer's complete list in an answer of the usual form."""
-    return Response(data={"crl": _text(_whole(engine, request, is_delta=False)).decode()})
+    return Response(data={"crl": _text(_load_complete(engine, request)).decode()})
 
 
 async def read_delta_text(engine: PKIEngine, request: Request) -> Response | None:
     """The same of the latest changes."""
-    return Response(data={"crl": _text(_whole(engine, request, is_delta=True)).decode()})
+    return Response(data={"crl": _text(await _load_delta(engine, request)).decode()})
 
 
 def _text(der: bytes) -> bytes:
     return pem(LABEL, der).encode() if der else b""
 
 
-def _file(engine: PKIEngine, request: Request, kind: str, *, is_delta: bool) -> Response:
-    def make() -> Answer:
-        whole = _whole(engine, request, is_delta=is_delta)
-        return Answer(200 if whole else 204, _text(whole) if kind == PEM else whole, kind)
-
+def _serve_complete(engine: PKIEngine, request: Request, content_type: str) -> Response:
     authority = _authority(engine, request)
-    listed = None if not authority else delta_of(engine, authority) if is_delta else head_of(engine, authority)
-    return answer(engine, request, (authority, 0 if listed is None else listed.number), make)
+    head = head_of(engine, authority) if authority else None
+    version = authority, 0 if head is None else head.number
+    return answer(engine, request, version, lambda: _encode_file(_load_complete(engine, request), content_type))
+
+
+async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -> Response:
+    authority = _authority(engine, request)
+    delta = await find_delta(engine, authority)
+    number, der = (0, b"") if delta is None else (delta.number, delta.list)
+    return answer(engine, request, (authority, number), lambda: _encode_file(der, content_type))
+
+
+def _encode_file(der: bytes, content_type: str) -> Answer:
+    return Answer(200 if der else 204, _text(der) if content_type == PEM else der, content_type)
 
 
 def _data(der: bytes) -> Response:
@@ -178,13 +190,21 @@ async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     """Change what is given."""
     before = engine.list_config()
-    after = await LIST_CONFIG.change(engine, request, lambda old, asked: checked(updated(old or ListConfig(), asked)))
-    response = Response(data=records.shown(after))
+    after = await LIST_CONFIG.change(engine, request, _apply_request)
+    response = Response(data=records.shown(after), warnings=warn_of_inert_settings(request, after, _INERT))
     if (before.disable, before.enable_delta) != (after.disable, after.enable_delta) or (
         before.auto_rebuild and not after.auto_rebuild
     ):
         response.warnings += (await _each(engine, delta=False)).warnings
     return response
+
+
+def _apply_request(before: ListConfig | None, request: Request) -> ListConfig:
+    before = before or ListConfig()
+    limit = request.get("max_crl_entries", 0)  # as in Vault, values that mean nothing leave the setting unchanged
+    return checked(
+        updated(before, request, max_crl_entries=limit if limit > 0 or limit == -1 else before.max_crl_entries)
+    )
 
 
 def checked(config: ListConfig) -> ListConfig:
@@ -222,6 +242,11 @@ def _seconds(name: str, text: str) -> float:
     return seconds
 
 
+_ONE_CRL: Final = "all nodes of a cluster share one CRL, and there is no replication between clusters"
+_INERT: Final = {
+    "max_crl_entries": "a CRL is stored in parts, so it may have any size and never blocks a revocation",
+    **dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), _ONE_CRL),
+}
 _CONFIG: Final[dict[str, Field]] = {
     "expiry": Text("How long a list is good."),
     "disable": Bool("Whether lists are empty."),
@@ -232,6 +257,10 @@ _CONFIG: Final[dict[str, Field]] = {
     "allow_expired_cert_revocation": Bool("Whether certificates that have ended can be revoked."),
     "ocsp_disable": Bool("Whether OCSP is off."),
     "ocsp_expiry": Text("How long an OCSP answer is good."),
+    **{
+        name: (Int if name == "max_crl_entries" else Bool)(f"Stored, but without effect: {reason}.")
+        for name, reason in _INERT.items()
+    },
 }
 
 

@@ -14,7 +14,17 @@ from cryptography.x509 import ocsp
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.keypair import Private, load_private
 from strongroom_node.engines.pki.lifetimes import Limits
-from strongroom_node.engines.pki.records import Addresses, Cluster, Directory, Issuer, Key, ListConfig, Role
+from strongroom_node.engines.pki.records import (
+    Addresses,
+    Cluster,
+    Delta,
+    Directory,
+    Issuer,
+    Key,
+    ListConfig,
+    ListHead,
+    Role,
+)
 from strongroom_node.engines.pki.signing import Signer, is_slow
 from strongroom_node.engines.pki.subtrees import Subtrees, subtrees
 from strongroom_node.engines.pki.together import Steps, Together, alone, one_step
@@ -135,6 +145,8 @@ class PKIEngine(Engine):
         self.together = Together()
         self.answers: dict[bytes, Any] = {}
         """OCSP answers by the question, each with what it was made of."""
+        self.empty_deltas: dict[str, tuple[ListHead, Delta]] = {}
+        """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
         self.files: dict[str, Any] = {}
         """Public files by their path, each with when this node saw it first; see `conditional.py`."""
 

@@ -16,11 +16,13 @@ from strongroom_node.engines.pki.engine import (
     ISSUING,
     KEY_DIRECTORY,
     KEYS,
+    OpenIssuer,
     PKIEngine,
     directory,
     find_issuer,
     open_issuer,
 )
+from strongroom_node.engines.pki.keypair import kind_of
 from strongroom_node.engines.pki.lifetimes import LEAF_BEHAVIORS, shown_moment
 from strongroom_node.engines.pki.lists import ALGORITHMS
 from strongroom_node.engines.pki.records import USAGES, Addresses, Directory, Issuer
@@ -42,6 +44,8 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, done_with_warning, listing
 from strongroom_storage.transaction import Transaction
 
+_ALGORITHM_NAMES: Final = {name.lower(): name for name in ALGORITHMS} | {"pureed25519": "Ed25519"}
+
 
 def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
     """Return an issuer with its settings, as Vault's responses have it."""
@@ -56,14 +60,13 @@ def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
         "manual_chain": stored.manual_chain or None,
         "leaf_not_after_behavior": stored.leaf_not_after_behavior,
         "revocation_signature_algorithm": stored.revocation_signature_algorithm,
-        "usage": ",".join(sorted(stored.usage)),
+        "usage": ",".join(sorted({*stored.usage, "read-only"})),
         "revoked": bool(stored.revoked),
-        "enable_aia_url_templating": False,
+        "enable_aia_url_templating": stored.addresses is not None and stored.addresses.enable_templating,
         **{field: [] for field in LISTS},
     }
-    if stored.addresses is not None:
+    if stored.addresses is not None and stored.addresses.has_urls:
         data |= {field: getattr(stored.addresses, field) or None for field in LISTS}
-        data["enable_aia_url_templating"] = stored.addresses.enable_templating
     if stored.revoked:
         data |= {"revocation_time": stored.revoked, "revocation_time_rfc3339": shown_moment(stored.revoked)}
     return data
@@ -99,7 +102,17 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
     response = Response(data=describe_issuer(engine, name))
     if CRL_SIGNING in after.usage and not has_crl_sign(issuer.certificate):
         response.warn(NO_CRL_SIGN.format(name))
+    if after.revocation_signature_algorithm not in {"", *(usable := _list_algorithms(issuer))}:
+        response.warn(f"revocation_signature_algorithm has no effect: this key signs with {' or '.join(usable)}")
     return response
+
+
+def _list_algorithms(issuer: OpenIssuer) -> list[str]:
+    """Return the signature algorithms that an issuer's key can use. A curve determines its hash."""
+    kind = kind_of(issuer.certificate.public_key())
+    if kind.type == "rsa":
+        return [name for name in ALGORITHMS if "RSA" in name]
+    return ["Ed25519" if kind.type == "ed25519" else f"ECDSAWithSHA{min(max(kind.bits, 256), 512)}"]
 
 
 def _reset_settings(issuer: Issuer, usage: tuple[str, ...]) -> Issuer:
@@ -115,13 +128,14 @@ def _apply_request(issuer: Issuer, request: Request, usage: tuple[str, ...]) -> 
         if behavior not in LEAF_BEHAVIORS:
             raise BadRequest(
                 "Unknown value for field `leaf_not_after_behavior`. Possible values are `err`, `truncate`, and "
-                "`permit`."
+                "`permit`. `always_enforce_err` applies `err` to CA and ACME certificates too."
             )
     if request.has("usage"):
         given["usage"] = _parse_usage(request.fields["usage"]) or usage
     if request.has("revocation_signature_algorithm"):
-        given["revocation_signature_algorithm"] = algorithm = request.fields["revocation_signature_algorithm"]
-        if algorithm and algorithm not in ALGORITHMS:
+        algorithm = request.fields["revocation_signature_algorithm"].lower()
+        given["revocation_signature_algorithm"] = _ALGORITHM_NAMES.get(algorithm, "")
+        if algorithm and algorithm not in _ALGORITHM_NAMES:
             raise BadRequest(f"Unknown signature algorithm value; known are {', '.join(ALGORITHMS)}")
     if any(request.has(field) for field in (*LISTS, "enable_aia_url_templating")):
         addresses = changed(issuer.addresses or Addresses(), request, "enable_aia_url_templating")
@@ -247,7 +261,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "issuer_ref": Text("`default`, or the issuer's id or name."),
     "issuer_name": Text("Another name of the issuer."),
     "leaf_not_after_behavior": Text(
-        "What becomes of a certificate that would outlive the issuer: err, truncate or permit.",
+        "What becomes of a certificate that would outlive the issuer: err, truncate, permit or always_enforce_err.",
         default="err",
         choices=LEAF_BEHAVIORS,
     ),

@@ -28,7 +28,7 @@ from strongroom_node.engines.pki.registering import (
 )
 from strongroom_node.sdk.certificates import pem_blocks
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Int, Text
+from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, Int, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, done_with_warning, listing
@@ -170,6 +170,10 @@ KEY_FIELDS: Final[dict[str, Field]] = {
     "key_type": Text("Type of the new key: rsa, ec or ed25519.", default="rsa"),
     "key_bits": Int("Its bits; 0 for the type's usual ones.", default=0),
     "key_name": Text("Name of the key."),
+    **dict.fromkeys(
+        ("managed_key_id", "managed_key_name"),
+        Ignored("Managed keys are not supported; the key is stored in this mount."),
+    ),
 }
 
 PATHS = (

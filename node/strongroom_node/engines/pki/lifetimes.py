@@ -11,7 +11,7 @@ from strongroom_node.sdk.durations import format_duration
 
 NOT_BEFORE_BOUNDS: Final = ("permit", "duration", "forbid")
 NOT_AFTER_BOUNDS: Final = ("permit", "ttl-limited", "forbid")
-LEAF_BEHAVIORS: Final = ("err", "truncate", "permit")
+LEAF_BEHAVIORS: Final = ("err", "truncate", "permit", "always_enforce_err")
 
 _EARLIEST: Final = -631_152_000
 """1950, where the times of certificates begin (RFC 5280, section 4.1.2.5)."""

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.engine import CRL_SIGNING, OpenIssuer, PKIEngine
 from strongroom_node.engines.pki.lists import ALGORITHMS, Signing, make_frame, opening, whole_list, whole_opening
-from strongroom_node.engines.pki.records import Delta, ListConfig, ListHead
+from strongroom_node.engines.pki.records import Delta, ListHead
 from strongroom_node.engines.pki.signing import Signer, SigningWay
 from strongroom_node.sdk.durations import parse_duration
 from strongroom_node.sdk.errors import BadRequest, Unavailable
@@ -55,6 +55,26 @@ def head_of(engine: PKIEngine, authority: str) -> ListHead | None:
 def delta_of(engine: PKIEngine, authority: str) -> Delta | None:
     """What was revoked since."""
     return engine.view.get_checked(f"{LISTS}{authority}/delta", records.decode_delta)
+
+
+async def find_delta(engine: PKIEngine, authority: str) -> Delta | None:
+    """Return a CA's delta CRL, or None if the CA has no CRL.
+
+    Like Vault, we serve a signed, empty one while delta CRLs are disabled; `vault pki health-check` fails without it.
+    It is signed on first use and cached, so that revocations do not pay for it.
+    """
+    if not authority:
+        return None
+    delta, head = delta_of(engine, authority), head_of(engine, authority)
+    if delta is not None or head is None:
+        return delta
+    cached = engine.empty_deltas.get(authority)
+    if cached is None or cached[0] != head:
+        lister = find_lister(engine, authority)
+        if lister is None:
+            return None
+        cached = engine.empty_deltas[authority] = head, await _sign_empty_delta(engine, lister, head)
+    return cached[1]
 
 
 def new_key(authority: str, ends: int, serial: str) -> str:
@@ -143,7 +163,7 @@ async def _publish(engine: PKIEngine, authority: str, lister: Lister) -> bool | 
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in over)
     number = _next_number(engine, authority, before)
     ends = now + int(parse_duration(config.expiry))
-    frame = make_frame(lister.signer, lister.way, number, (now, ends))
+    frame = await engine.run(lister.signer.private, make_frame, lister.signer, lister.way, number, (now, ends))
     length = 0 if config.disable else sum(size for _, size in parts)
     signing = Signing(lister.signer, lister.way)
     signing.update(opening(frame, length))
@@ -157,6 +177,7 @@ async def _publish(engine: PKIEngine, authority: str, lister: Lister) -> bool | 
     head = ListHead(
         number=number, made=now, ends=ends, opening=start, closing=end, parts=parts, is_disabled=config.disable
     )
+    delta = await _sign_empty_delta(engine, lister, head) if config.enable_delta else None
     with engine.view.transaction() as tx:
         if tx.get_checked(folder + "head", records.decode_head) != before:
             return None
@@ -167,8 +188,8 @@ async def _publish(engine: PKIEngine, authority: str, lister: Lister) -> bool | 
         for key in sizes.keys() - dict(parts).keys():
             tx.delete(f"{folder}part/{key}")
         tx.put(folder + "head", records.encode(head))
-        if config.enable_delta:
-            tx.put(folder + "delta", records.encode(_delta(lister, config, head, (), now)))
+        if delta is not None:
+            tx.put(folder + "delta", records.encode(delta))
         else:
             tx.delete(folder + "delta")
     await tx.commit()
@@ -223,29 +244,34 @@ def _grown(
 
 
 async def publish_delta(engine: PKIEngine, authority: str) -> None:
-    """Sign what was revoked since the complete list; or make that anew, if it has become much."""
-    folder, config = f"{LISTS}{authority}/", engine.list_config()
-    head, lister = head_of(engine, authority), find_lister(engine, authority)
-    names = engine.view.walk(folder + "new", limit=DELTA_ENTRIES_MAX)
-    if head is None or lister is None or len(names) >= DELTA_ENTRIES_MAX:
-        await publish(engine, authority)
-        return
-    number = _next_number(engine, authority, head)
-    entries = tuple(engine.view.get(f"{folder}new/{name}") or b"" for name in names)
-    delta = _delta(lister, config, head, entries, engine.now(), number)
-    with engine.view.transaction() as tx:
-        if tx.get_checked(folder + "head", records.decode_head) == head:
-            tx.put(folder + "delta", records.encode(delta))
-    await tx.commit()
+    """Sign a delta CRL with the revocations since the complete CRL, or rebuild that one if there are too many."""
+    async with engine.publishing:  # concurrent delta CRLs would get the same number
+        folder, now = f"{LISTS}{authority}/", engine.now()
+        head, lister = head_of(engine, authority), find_lister(engine, authority)
+        names = engine.view.walk(folder + "new", limit=DELTA_ENTRIES_MAX)
+        if head is None or lister is None or len(names) >= DELTA_ENTRIES_MAX:
+            await publish(engine, authority)
+            return
+        number = _next_number(engine, authority, head)
+        entries = tuple(engine.view.get(f"{folder}new/{name}") or b"" for name in names)
+        validity = now, now + int(parse_duration(engine.list_config().expiry))
+        delta = await engine.run(lister.signer.private, _sign_delta, lister, head.number, number, validity, entries)
+        with engine.view.transaction() as tx:
+            if tx.get_checked(folder + "head", records.decode_head) == head:
+                tx.put(folder + "delta", records.encode(delta))
+        await tx.commit()
 
 
-def _delta(
-    lister: Lister, config: ListConfig, head: ListHead, entries: tuple[bytes, ...], now: int, number: int = 0
-) -> Delta:
-    ends = now + int(parse_duration(config.expiry))
-    frame = make_frame(lister.signer, lister.way, number or head.number, (now, ends), head.number)
-    made = whole_list(lister.signer, lister.way, frame, entries)
-    return Delta(number=number or head.number, made=now, ends=ends, list=made)
+async def _sign_empty_delta(engine: PKIEngine, lister: Lister, head: ListHead) -> Delta:
+    """Sign the delta CRL that goes with a new complete CRL. Both have the same number (RFC 5280, section 5.2.3)."""
+    validity = head.made, head.ends
+    return await engine.run(lister.signer.private, _sign_delta, lister, head.number, head.number, validity, ())
+
+
+def _sign_delta(lister: Lister, base: int, number: int, validity: tuple[int, int], entries: tuple[bytes, ...]) -> Delta:
+    frame = make_frame(lister.signer, lister.way, number, validity, base)
+    signed = whole_list(lister.signer, lister.way, frame, entries)
+    return Delta(number=number, made=validity[0], ends=validity[1], list=signed)
 
 
 async def keep_current(engine: PKIEngine) -> None:

@@ -78,12 +78,19 @@ class Addresses(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """True if there is no address that a certificate would have."""
         return not (self.issuing_certificates or self.crl_distribution_points or self.ocsp_servers)
 
+    @property
+    def has_urls(self) -> bool:
+        """True if any URL is set."""
+        return not self.is_empty or bool(self.delta_crl_distribution_points)
+
 
 class Cluster(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What templates in addresses stand for, and where ACME's clients find the mount."""
 
     path: str = ""
     aia_path: str = ""
+    as_written: dict[str, str] = {}
+    """The paths that were written with a trailing slash, which reads return unchanged."""
 
 
 class Directory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -198,6 +205,10 @@ class ListConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     enable_delta: bool = False
     delta_rebuild_interval: str = "15m"
     allow_expired_cert_revocation: bool = False
+    max_crl_entries: int = -1
+    cross_cluster_revocation: bool = False
+    unified_crl: bool = False
+    unified_crl_on_existing_paths: bool = False
 
 
 encode: Final = msgspec.msgpack.Encoder().encode

@@ -56,7 +56,9 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         raise BadRequest("signing certificate has a max path length of zero, and cannot issue further CA certificates")
     role = authority_role(request)
     role = msgspec.structs.replace(role, use_csr_common_name=not request.get("common_name", ""))
-    limits = msgspec.structs.replace(engine.limits(issuer), behavior="permit")
+    limits = engine.limits(issuer)
+    if limits.behavior != "always_enforce_err":
+        limits = msgspec.structs.replace(limits, behavior="permit")
     taken_over = csr if request.get("use_csr_values", False) else None
     found = decide(role, asked_for(request, role, csr, is_verbatim=taken_over is not None), "", limits, by.now)
     if not isinstance(found, Allowed):

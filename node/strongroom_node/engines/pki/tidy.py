@@ -5,6 +5,7 @@ node shows it, and after a failover the next active node goes on.
 """
 
 import asyncio
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -12,13 +13,15 @@ import msgspec
 from strongroom_node.engines.pki.acme.records import ACCOUNTS_MAX, remove_ended
 from strongroom_node.engines.pki.chains import Verified
 from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, PKIEngine, directory, open_issuer
+from strongroom_node.engines.pki.inert import warn_of_inert_settings
 from strongroom_node.engines.pki.inventory import ENDS, delete_certificate
 from strongroom_node.engines.pki.issuers import remove_issuer
 from strongroom_node.engines.pki.lifetimes import shown_moment
 from strongroom_node.engines.pki.publishing import REVOKED
 from strongroom_node.engines.pki.registering import update_chains, verify_signatures
+from strongroom_node.sdk.durations import DurationInvalid, format_duration, parse_duration
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records, updated
 from strongroom_node.sdk.request import Request
@@ -41,6 +44,8 @@ TARGETS: Final = (
     "tidy_expired_issuers",
     "tidy_move_legacy_ca_bundle",
     "tidy_acme",
+    "tidy_revocation_queue",
+    "tidy_cross_cluster_revoked_certs",
 )
 
 
@@ -62,6 +67,9 @@ class Options(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tidy_move_legacy_ca_bundle: bool = False
     tidy_revoked_cert_issuer_associations: bool = False
     tidy_revoked_certs: bool = False
+    tidy_revocation_queue: bool = False
+    tidy_cross_cluster_revoked_certs: bool = False
+    revocation_queue_safety_buffer: int = 2 * _DAY
 
     @property
     def has_target(self) -> bool:
@@ -75,6 +83,8 @@ class Automatic(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     enabled: bool = False
     interval_duration: int = _DAY // 2
     options: Options = Options()
+    min_startup_backoff_duration: int = 300
+    max_startup_backoff_duration: int = 900
 
 
 class Status(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -213,16 +223,27 @@ async def start(engine: PKIEngine, request: Request) -> Response | None:
         return Response(warnings=["Tidy operation already in progress."], status=202)
     await begin(engine, options)
     await go_on(engine, REQUEST_SECONDS)
-    return Response(warnings=["Tidy operation successfully started; see tidy-status for its progress."], status=202)
+    started = "Tidy operation successfully started; see tidy-status for its progress."
+    return Response(warnings=[started, *warn_of_inert_settings(request, options, _INERT)], status=202)
 
 
 def _options(before: Options, request: Request) -> Options:
-    durations = ("acme_account_safety_buffer", "issuer_safety_buffer", "revoked_safety_buffer", "safety_buffer")
-    whole = {name: int(request.fields[name]) for name in durations if request.has(name)}
-    options = updated(before, request, **whole)
+    changes = _read_seconds(request, Options)
+    if request.get("tidy_revocation_list", False):
+        changes["tidy_revoked_certs"] = True
+    if request.has("pause_duration"):
+        with suppress(DurationInvalid):  # earlier releases stored any text
+            changes["pause_duration"] = format_duration(parse_duration(request.fields["pause_duration"] or "0s"))
+    options = updated(before, request, **changes)
     if options.page_size < 1:
         raise BadRequest("page_size must be at least 1")
     return options
+
+
+def _read_seconds(request: Request, record: type[msgspec.Struct]) -> dict[str, Any]:
+    """Return the request's durations that a record stores, in whole seconds."""
+    names = (name for name in record.__struct_fields__ if isinstance(_AUTOMATIC.get(name), Duration))
+    return {name: int(request.fields[name]) for name in names if request.has(name)}
 
 
 async def cancel(engine: PKIEngine, _request: Request) -> Response | None:
@@ -251,7 +272,11 @@ def _shown(engine: PKIEngine) -> dict[str, Any]:
         "acme_account_revoked_count": 0,
         "acme_orders_deleted_count": 0,
         "cert_store_deleted_count": status.certificates,
+        "cert_metadata_deleted_count": 0,
+        "cmpv2_nonce_deleted_count": 0,
+        "cross_revoked_cert_deleted_count": 0,
         "missing_issuer_cert_count": 0,
+        "revocation_queue_deleted_count": 0,
         "revoked_cert_deleted_count": status.revocations,
         "time_finished": shown_moment(status.finished) if status.finished else None,
         "time_started": shown_moment(status.started),
@@ -266,7 +291,7 @@ def _shown(engine: PKIEngine) -> dict[str, Any]:
 
 
 def _shown_options(options: Options) -> dict[str, Any]:
-    data = msgspec.structs.asdict(options)
+    data = msgspec.structs.asdict(options) | dict.fromkeys(_ENTERPRISE_TARGETS, False)
     return {**data, "revoked_safety_buffer": options.revoked_safety_buffer or options.safety_buffer}
 
 
@@ -275,6 +300,8 @@ def _shown_automatic(wanted: Automatic) -> dict[str, Any]:
         **_shown_options(wanted.options),
         "enabled": wanted.enabled,
         "interval_duration": wanted.interval_duration,
+        "min_startup_backoff_duration": wanted.min_startup_backoff_duration,
+        "max_startup_backoff_duration": wanted.max_startup_backoff_duration,
     }
 
 
@@ -285,24 +312,43 @@ async def read_automatic(engine: PKIEngine, _request: Request) -> Response | Non
 
 async def write_automatic(engine: PKIEngine, request: Request) -> Response | None:
     """Change what is given."""
-    return Response(data=_shown_automatic(await AUTOMATIC.change(engine, request, _decide)))
+    stored = await AUTOMATIC.change(engine, request, _decide)
+    warnings = [text for part in (stored, stored.options) for text in warn_of_inert_settings(request, part, _INERT)]
+    return Response(data=_shown_automatic(stored), warnings=warnings)
 
 
 def _decide(before: Automatic | None, request: Request) -> Automatic:
     before = before or Automatic()
-    interval = int(request.get("interval_duration", before.interval_duration))
-    wanted = updated(before, request, options=_options(before.options, request), interval_duration=interval)
+    wanted = updated(before, request, options=_options(before.options, request), **_read_seconds(request, Automatic))
     if wanted.enabled and not wanted.options.has_target:
         raise BadRequest(
             "Auto-tidy enabled but no tidy operations were requested. Enable at least one tidy operation to be run "
             f"({' / '.join(TARGETS)})."
         )
-    if interval < 1:
+    if wanted.interval_duration < 1:
         raise BadRequest("interval_duration must be at least a second")
     return wanted
 
 
+_SMALL_STEPS: Final = "tidy works in small steps between other requests, so it needs no delay"
+_NO_REPLICATION: Final = "there is no replication between clusters"
+_NO_COUNTS: Final = "stored certificates are not counted; list `certs` or read `inventory`"
+_INERT: Final = {
+    "pause_duration": _SMALL_STEPS,
+    "min_startup_backoff_duration": _SMALL_STEPS,
+    "max_startup_backoff_duration": _SMALL_STEPS,
+    "tidy_revocation_queue": _NO_REPLICATION,
+    "tidy_cross_cluster_revoked_certs": _NO_REPLICATION,
+    "revocation_queue_safety_buffer": _NO_REPLICATION,
+    "maintain_stored_certificate_counts": _NO_COUNTS,
+    "publish_stored_certificate_count_metrics": _NO_COUNTS,
+}
+_ENTERPRISE_TARGETS: Final[dict[str, Field]] = {
+    "tidy_cert_metadata": Ignored("No certificate metadata is stored."),
+    "tidy_cmpv2_nonce_store": Ignored("CMPv2 is not supported; use ACME."),
+}
 _OPTIONS: Final[dict[str, Field]] = {
+    **_ENTERPRISE_TARGETS,
     "tidy_cert_store": Bool("Remove certificates that have ended."),
     "tidy_revoked_certs": Bool("Remove revoked certificates that have ended."),
     "tidy_expired_issuers": Bool("Remove issuers that have ended, but for the default one."),
@@ -316,11 +362,17 @@ _OPTIONS: Final[dict[str, Field]] = {
     "acme_account_safety_buffer": Duration("How long after its last certificate an ACME account is removed."),
     "page_size": Int("Taken for compatibility: pages have the size that suits the store."),
     "pause_duration": Text("Taken for compatibility: other requests always have their turn."),
+    "tidy_revocation_list": Bool("Former name of tidy_revoked_certs.", deprecated=True),
+    "tidy_revocation_queue": Bool(f"Without effect: {_NO_REPLICATION}."),
+    "tidy_cross_cluster_revoked_certs": Bool(f"Without effect: {_NO_REPLICATION}."),
+    "revocation_queue_safety_buffer": Duration(f"Without effect: {_NO_REPLICATION}."),
 }
 _AUTOMATIC: Final[dict[str, Field]] = {
     **_OPTIONS,
     "enabled": Bool("Whether the mount is tidied by itself."),
     "interval_duration": Duration("How often."),
+    "min_startup_backoff_duration": Duration(f"Without effect: {_SMALL_STEPS}."),
+    "max_startup_backoff_duration": Duration(f"Without effect: {_SMALL_STEPS}."),
     "maintain_stored_certificate_counts": Bool("Taken for compatibility."),
     "publish_stored_certificate_count_metrics": Bool("Taken for compatibility."),
 }

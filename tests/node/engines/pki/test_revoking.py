@@ -76,7 +76,19 @@ async def test_the_list_of_an_issuer_comes_in_three_forms(authority):
     text = (await authority.body("read", "issuer/default/crl"))["crl"]
     assert (await authority.request("read", "issuer/default/crl/pem")).raw.body.decode() == text
     assert len(x509.load_der_x509_crl((await authority.request("read", "issuer/default/crl/der")).raw.body)) == 0
-    assert await authority.body("read", "issuer/default/crl/delta") == {"crl": ""}
+
+
+async def test_an_empty_signed_delta_is_served_while_deltas_are_disabled(authority, issue):
+    for _ in range(2):
+        assert await revoked(authority, "crl/delta") == set()
+        text = (await authority.body("read", "issuer/default/crl/delta"))["crl"]
+        assert (await authority.body("read", "cert/delta-crl"))["certificate"] == text
+        delta = x509.load_pem_x509_crl(text.encode())
+        complete = x509.load_der_x509_crl((await authority.request("read", "crl")).raw.body)
+        base = delta.extensions.get_extension_for_class(x509.DeltaCRLIndicator).value.crl_number
+        assert base == complete.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number
+        assert (delta.issuer, delta.next_update_utc) == (complete.issuer, complete.next_update_utc)
+        await authority.request("update", "revoke", {"serial_number": (await issue())["serial_number"]})
 
 
 async def test_those_that_wait_together_share_a_list(authority, issue):

@@ -48,7 +48,7 @@ async def new_account(call: Call) -> Response:
         name = random_base62(ID_CHARACTERS) if found is None else found.decode()
         account = _make(tx, call, name) if found is None else ACCOUNTS.get(tx, name)
         if account is None or account.status != "valid":
-            raise Problem("unauthorized", "the account of this key is deactivated")
+            raise Problem("unauthorized", "the account of this key is deactivated or revoked")
         check_eab_policy(call.config, account)
         record_nonce(tx, call)
         tx.put(owner, name.encode())

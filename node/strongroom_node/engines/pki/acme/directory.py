@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.pki.acme import accounts, authorizations, ends, orders
+from strongroom_node.engines.pki.acme import accounts, authorizations, ends, management, orders
 from strongroom_node.engines.pki.acme.records import BINDINGS, CONFIG, EAB_POLICIES, Config, config_of
 from strongroom_node.engines.pki.acme.service import SECRET, VERBATIM, base_of, directory_of, new_nonce, signed
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
@@ -198,5 +198,6 @@ PATHS = (
     Path("config/acme", fields=_CONFIG, read=read_config, update=write_config, help="Read and set how ACME works."),
     Path("eab", fields=PAGE_FIELDS, list=accounts.list_bindings, help="List external account bindings."),
     Path("eab/{name}", delete=BINDINGS.delete, help="Remove an external account binding."),
+    *management.PATHS,
     *_paths(),
 )

@@ -28,7 +28,7 @@ from strongroom_node.engines.pki.asking import alternative_names, read_csr
 from strongroom_node.engines.pki.certifying import certify, issuing_by
 from strongroom_node.engines.pki.constraints import Allowed, Asked, decide
 from strongroom_node.engines.pki.contents import CSR
-from strongroom_node.engines.pki.engine import CERTIFICATES
+from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.keypair import public_der
 from strongroom_node.engines.pki.lifetimes import NOT_AFTER_BOUNDS, Wish, read_moment, shown_moment
 from strongroom_node.engines.pki.names import is_host, written_address
@@ -150,7 +150,7 @@ def _first(moment: str, other: int) -> str:
 
 def _shown(call: Call, name: str, order: Order) -> dict[str, Any]:
     document: dict[str, Any] = {
-        "status": status_of(call, order),
+        "status": compute_status(call.engine, order),
         "expires": shown_moment(order.expires),
         "identifiers": [{"type": each.type, "value": each.value} for each in order.identifiers],
         "authorizations": [f"{call.base}/authorization/{each}" for each in order.authorizations],
@@ -163,13 +163,13 @@ def _shown(call: Call, name: str, order: Order) -> dict[str, Any]:
     return document
 
 
-def status_of(call: Call, order: Order) -> str:
-    """The status of an order follows from its authorizations."""
+def compute_status(engine: PKIEngine, order: Order) -> str:
+    """Derive the status of an order from its authorizations."""
     if order.serial:
         return "valid"
-    found = [AUTHORIZATIONS.get(call.engine.view, name) for name in order.authorizations]
-    statuses = {"invalid" if each is None else each.status for each in found}
-    if order.expires <= call.engine.now() or not statuses <= {"pending", "valid"}:
+    authorizations = [AUTHORIZATIONS.get(engine.view, name) for name in order.authorizations]
+    statuses = {"invalid" if each is None else each.status for each in authorizations}
+    if order.expires <= engine.now() or not statuses <= {"pending", "valid"}:
         return "invalid"
     return "ready" if statuses == {"valid"} else "pending"
 
@@ -196,8 +196,8 @@ async def list_orders(call: Call) -> Response:
 async def finalize(call: Call) -> Response:
     """Issue the certificate of an order whose names are all proved."""
     name, order = _find(call)
-    if status_of(call, order) != "ready":
-        raise Problem("orderNotReady", f"the order is {status_of(call, order)}, not ready")
+    if compute_status(call.engine, order) != "ready":
+        raise Problem("orderNotReady", f"the order is {compute_status(call.engine, order)}, not ready")
     wish = Wish(0, order.not_before, order.not_after)
     _decide(call, order.identifiers, wish, Asked())  # the role may have changed; any later refusal is due to the CSR
     csr = await _read_csr(call, order)

@@ -61,6 +61,8 @@ class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     binding: str = ""
     until: int = 0
     """The end of its last certificate; 0 if there was none, or it is from a version that did not write this."""
+    revoked: int = 0
+    """When an operator revoked the account; 0 if it is not revoked."""
 
 
 class Binding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -523,6 +523,27 @@ async def test_a_change_does_not_undo_one_that_came_first(acme, client, monkeypa
     assert (await client.post("orders"))[0] == 403
 
 
+async def test_an_operator_inspects_and_revokes_an_account(acme, client):
+    issued, key_id = await certificate(client, "a.test"), client.kid.rpartition("/")[2]
+    path = f"acme/mgmt/account/keyid/{key_id}"
+    assert (await acme.body("list", "acme/mgmt/account/keyid"))["keys"] == [key_id]
+    account = await acme.body("read", path)
+    assert (account["status"], account["directory"], account["eab"]) == ("valid", "acme/", {})
+    (order,) = account["orders"]
+    assert (order["status"], order["identifiers"]) == ("valid", ["a.test"])
+    assert int(order["cert_serial_number"].replace(":", ""), 16) == issued.serial_number
+    assert datetime.fromisoformat(order["cert_expiry"]) == issued.not_valid_after_utc
+    assert (await acme.body("update", path, {"status": "revoked"}))["revoked_time"] == shown_moment(acme.engine.now())
+    assert (await client.order("a.test"))[0] == 403
+    assert (await acme.body("update", path, {"status": "valid"}))["revoked_time"] == ""
+    assert (await client.post(client.kid, {"status": "deactivated"}))[0] == 200
+    for status, reason in (("valid", "is final"), ("deactivated", "invalid status")):
+        with pytest.raises(BadRequest, match=reason):
+            await acme.request("update", path, {"status": status})
+    with pytest.raises(NotFound):
+        await acme.request("read", "acme/mgmt/account/keyid/unknown")
+
+
 async def test_bindings(acme):
     await acme.request("update", "config/acme", {"eab_policy": "always-required"})
     client = Client(acme, BASE)

@@ -1,0 +1,16 @@
+"""Warn about Vault settings that are stored, so that Terraform reads them back, but have no effect here."""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from strongroom_node.sdk.request import Request
+
+
+def warn_of_inert_settings(request: Request, stored: msgspec.Struct, reasons: Mapping[str, str]) -> list[str]:
+    """Return a warning for each setting in `reasons` that the request has set to other than the record's default."""
+    return [
+        f"{field.name} has no effect: {reasons[field.name]}"
+        for field in msgspec.structs.fields(stored)
+        if field.name in reasons and request.has(field.name) and getattr(stored, field.name) != field.default
+    ]
