@@ -4,17 +4,15 @@ Source: https://kubernetes.io/docs/reference/kubernetes-api/authentication-resou
 """
 
 import json
-import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
-from http.server import ThreadingHTTPServer
 from typing import Any
 
 import trustme
 from joserfc import jwt
 from joserfc.jwk import RSAKey
-from support.fake_vault import Answer, Asked, FakeVault, running_fake
+from support.fake_vault import Answer, Asked, FakeVault, TLSServer, running_fake
 
 REVIEWER = "reviewer-token"
 REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
@@ -92,19 +90,9 @@ def _json(status: int, body: dict[str, Any]) -> Answer:
     return Answer(status, json.dumps(body).encode(), {"Content-Type": "application/json"})
 
 
-class _TLSServer(ThreadingHTTPServer):
-    def __init__(self, address: tuple[str, int], handler: Any, ca: trustme.CA) -> None:
-        super().__init__(address, handler)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        ca.issue_cert("127.0.0.1").configure_cert(context)
-        self.socket = context.wrap_socket(self.socket, server_side=True)
-
-
 @contextmanager
 def running_cluster_api(ca: trustme.CA | None = None) -> Iterator[FakeCluster]:
     """Serve the fake API, over TLS if there is a CA to issue its certificate."""
     fake = FakeCluster()
-    with running_fake(vault=fake) if ca is None else running_fake(_TLSServer, fake, ca=ca):
-        if ca is not None:
-            fake.address = fake.address.replace("http:", "https:")
+    with running_fake(vault=fake) if ca is None else running_fake(TLSServer, fake, ca=ca):
         yield fake

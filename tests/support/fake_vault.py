@@ -1,6 +1,7 @@
 """An HTTP server that gives prepared answers and remembers what it was asked, for tests of the client side."""
 
 import json
+import ssl
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -8,6 +9,8 @@ from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import unquote
+
+import trustme
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +87,16 @@ def _handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
     return Handler
 
 
+class TLSServer(ThreadingHTTPServer):
+    """Serves HTTPS with a certificate from a CA: `running_fake(TLSServer, fake, ca=ca)`."""
+
+    def __init__(self, address: tuple[str, int], handler: Any, ca: trustme.CA) -> None:
+        super().__init__(address, handler)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        ca.issue_cert("127.0.0.1").configure_cert(context)
+        self.socket = context.wrap_socket(self.socket, server_side=True)
+
+
 @contextmanager
 def running_fake(
     server_class: type[ThreadingHTTPServer] = ThreadingHTTPServer, vault: FakeVault | None = None, **options: Any
@@ -96,7 +109,8 @@ def running_fake(
     thread.start()
     try:
         if isinstance(server.server_address, tuple):
-            vault.address = f"http://127.0.0.1:{server.server_address[1]}"
+            scheme = "https" if isinstance(server, TLSServer) else "http"
+            vault.address = f"{scheme}://127.0.0.1:{server.server_address[1]}"
         yield vault
     finally:
         server.shutdown()

@@ -94,8 +94,7 @@ def find(claims: Claims, name: str) -> Any:
     if not name.startswith("/"):
         return claims.get(name)
     found: Any = claims
-    for part in name[1:].split("/"):
-        key = part.replace("~1", "/").replace("~0", "~")
+    for key in _split_pointer(name):
         if isinstance(found, Mapping):
             found = found.get(key)
         elif isinstance(found, list) and re.fullmatch(r"\d{1,6}", key, re.ASCII) and int(key) < len(found):
@@ -103,6 +102,24 @@ def find(claims: Claims, name: str) -> Any:
         else:
             return None
     return found
+
+
+def with_claim(claims: Claims, name: str, value: Any) -> Claims:
+    """Return a copy of the claims in which `find` returns a value for a name or JSON pointer."""
+    if not name.startswith("/"):
+        return {**claims, name: value}
+    copy = parent = dict(claims)
+    *keys, last = _split_pointer(name)
+    for key in keys:
+        child = dict(parent[key]) if isinstance(parent.get(key), Mapping) else {}
+        parent[key] = child
+        parent = child
+    parent[last] = value
+    return copy
+
+
+def _split_pointer(pointer: str) -> list[str]:
+    return [part.replace("~1", "/").replace("~0", "~") for part in pointer[1:].split("/")]
 
 
 def check_bound(claims: Claims, role: Role) -> None:
@@ -131,14 +148,20 @@ def _is_same(one: Any, other: Any) -> bool:
     return isinstance(one, bool) == isinstance(other, bool) and bool(one == other)
 
 
-def login(claims: Claims, name: str, role: Role, provider: str = "") -> Login:
-    """The answer to a login with checked claims: who it is, in which groups, with what metadata. Raises BadRequest."""
-    check_bound(claims, role)
+def read_user(claims: Claims, role: Role) -> str:
+    """Return the value of the role's user claim. Raises BadRequest."""
     user = find(claims, role.user_claim) if role.user_claim_json_pointer else claims.get(role.user_claim)
     if user is None:
         raise BadRequest(f'claim "{role.user_claim}" not found in token')
     if not isinstance(user, str) or not user:
         raise BadRequest(f'claim "{role.user_claim}" could not be converted to string')
+    return user
+
+
+def login(claims: Claims, name: str, role: Role, provider: str = "") -> Login:
+    """Build the login for verified claims: the user, groups and metadata. Raises BadRequest."""
+    check_bound(claims, role)
+    user = read_user(claims, role)
     metadata = {"role": name}
     for source, target in role.claim_mappings.items():
         value = find(claims, source)

@@ -1,45 +1,100 @@
 """Configuring a mount: where the keys come from."""
 
-from typing import Any, Final
+import asyncio
+from typing import Annotated, Any, ClassVar, Final, NotRequired, TypedDict
 
+import msgspec
 import structlog
 
-from strongroom_node.auth.jwt.engine import JWTEngine
+from strongroom_node.auth.jwt.engine import JWTEngine, parse_provider_config
+from strongroom_node.auth.jwt.google import GoogleSettings, sign_assertion
 from strongroom_node.auth.jwt.provider import Provider
 from strongroom_node.auth.jwt.record import CONFIG, Config
 from strongroom_node.auth.jwt.signed import ALGORITHMS, key_of_pem
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, Map, StringList, Text
+from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Ignored, Map, StringList, Text
 from strongroom_node.sdk.records import updated
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import INSIDE, WebFailed
 from strongroom_storage.crypto.entropy import random_bytes
 
-SOURCES: Final = ("jwt_validation_pubkeys", "jwks_url", "oidc_discovery_url")
+SOURCES: Final = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
 PUBLIC_KEYS_MAX: Final = 100
-_PROVIDERS: Final = frozenset({"", "ibmisam", "secureauth"})
+JWKS_PAIRS_MAX: Final = 64
+"""A token with an unknown key is tried against every key set."""
+_PROVIDERS: Final = ("", "azure", "gsuite", "ibmisam", "secureauth")
 _log = structlog.get_logger("jwt")
 
 
+class _JWKSPair(TypedDict):
+    jwks_url: Annotated[str, msgspec.Meta(min_length=1)]
+    jwks_ca_pem: NotRequired[str | None]
+
+
+class _JWKSPairs(Field):
+    """A list of maps with `jwks_url` and an optional `jwks_ca_pem`. The CLI sends a map or list as JSON text."""
+
+    __slots__ = ()
+    schema: ClassVar[dict[str, Any]] = {"type": "array", "items": {"type": "object"}}
+
+    def coerce(self, value: Any) -> Any:
+        """Return a list of maps, with the keys as they were written."""
+        try:
+            decoded = msgspec.json.decode(value or "[]") if isinstance(value, str) else value
+            self.check_size(decoded)
+            items = decoded if isinstance(decoded, list) else [decoded]
+            return msgspec.convert([Map().coerce(item) for item in items], list[_JWKSPair])
+        except (msgspec.DecodeError, RecursionError) as error:
+            raise FieldInvalid(f"expected a list of maps with jwks_url and jwks_ca_pem: {error}") from None
+
+
 def _describe(config: Config) -> dict[str, Any]:
-    """The configuration, without the client's secret."""
-    return {name: getattr(config, name) for name in _FIELDS if name != "oidc_client_secret"}
+    """Return the configuration without the client secret and the service account's key."""
+    settings = {name: getattr(config, name, []) for name in _FIELDS if name != "oidc_client_secret"}
+    provider_config = {key: value for key, value in config.provider_config.items() if key != "gsuite_service_account"}
+    return settings | {"provider_config": provider_config}
 
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
-    """Replace the whole configuration, once whoever it names has answered."""
+    """Replace the whole configuration, after fetching every key set that it names."""
     config = updated(Config(state_key=random_bytes(32)), request)
     _check_source(config)
     _check_client(config)
-    await _ask(config)
+    warnings = await _check_provider_config(engine, config)
+    checks = (_check_key_set(source) for source in config.split_by_key_set())
+    for failure in await asyncio.gather(*checks, return_exceptions=True):
+        if failure is not None:
+            raise failure
     await CONFIG.change(engine, request, lambda _before, _request: config)
-    return None
+    return Response(warnings=warnings) if warnings else None
+
+
+async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]:
+    """Return warnings about keys that have no effect. Raises BadRequest."""
+    if config.provider not in _PROVIDERS:
+        raise BadRequest(f"unsupported provider in provider_config: use one of {', '.join(filter(None, _PROVIDERS))}")
+    try:
+        settings = parse_provider_config(config)
+        if isinstance(settings, GoogleSettings) and (settings.fetch_groups or settings.fetch_user_info):
+            await engine.system.run_blocking(sign_assertion, settings, engine.system.now())
+    except (msgspec.ValidationError, ValueError) as error:
+        raise BadRequest(f"invalid provider_config: {error}") from None
+    if settings is None:
+        return []
+    unused = config.provider_config.keys() - {"provider", *settings.__struct_fields__}
+    if isinstance(settings, GoogleSettings) and settings.user_custom_schemas and not settings.fetch_user_info:
+        unused.add("user_custom_schemas")
+    return [f"these keys of provider_config have no effect: {', '.join(sorted(unused))}"] if unused else []
 
 
 def _check_source(config: Config) -> None:
     if sum(bool(getattr(config, name)) for name in SOURCES) != 1:
-        raise BadRequest("exactly one of 'jwt_validation_pubkeys', 'jwks_url' or 'oidc_discovery_url' must be set")
+        raise BadRequest(
+            "exactly one of 'jwt_validation_pubkeys', 'jwks_url', 'jwks_pairs' or 'oidc_discovery_url' must be set"
+        )
+    if config.jwks_pairs and config.jwks_ca_pem:
+        raise BadRequest("CA PEMs must be provided as part of the 'jwks_pairs' when using multiple JWKS URLs")
     if len(config.jwt_validation_pubkeys) > PUBLIC_KEYS_MAX:
         raise BadRequest(f"more than {PUBLIC_KEYS_MAX} public keys")
     for text in config.jwt_validation_pubkeys:
@@ -65,14 +120,10 @@ def _check_client(config: Config) -> None:
         raise BadRequest("invalid response_types: 'code' and 'id_token' are allowed")
     if "id_token" in config.oidc_response_types and config.oidc_response_mode != "form_post":
         raise BadRequest("query response_mode may not be used with an id_token response_type")
-    if config.provider not in _PROVIDERS:
-        raise BadRequest("unsupported provider in provider_config: ibmisam and secureauth need no service of their own")
 
 
-async def _ask(config: Config) -> None:
-    """Raise BadRequest unless the provider answers; the log has the reason."""
-    if config.jwt_validation_pubkeys:
-        return
+async def _check_key_set(config: Config) -> None:
+    """Raise BadRequest unless the keys can be fetched. The log has the reason."""
     kind = "oidc discovery" if config.oidc_discovery_url else "jwks"
     try:
         await Provider(config).keys()
@@ -95,6 +146,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "bound_issuer": Text("The iss claim that tokens must have."),
     "default_role": Text("The role of logins that name none."),
     "jwks_ca_pem": Text("Certificate authority of jwks_url; the system's unless it is given."),
+    "jwks_pairs": _JWKSPairs("Several key sets, each with jwks_url and jwks_ca_pem.", max_items=JWKS_PAIRS_MAX),
     "jwks_url": Text("Where the keys are, as a JWK set."),
     "jwt_supported_algs": StringList("Algorithms of signatures; RS256 for oidc, all asymmetric ones for jwt."),
     "jwt_validation_pubkeys": StringList("The keys themselves, as PEM."),
@@ -105,7 +157,8 @@ _FIELDS: Final[dict[str, Field]] = {
     "oidc_discovery_url": Text("The provider's address, without /.well-known."),
     "oidc_response_mode": Text("query or form_post."),
     "oidc_response_types": StringList("code, id_token or both."),
-    "provider_config": Map("Ways of some providers: provider is ibmisam or secureauth."),
+    "provider_config": Map("Settings of one provider: provider is azure, gsuite, ibmisam or secureauth."),
+    "unsupported_critical_cert_extensions": Ignored("OpenSSL rejects a certificate with an unknown critical extension"),
 }
 
 PATHS = CONFIG.paths("config", fields=_FIELDS, describe=_describe, write=write, help="Configure where keys come from.")

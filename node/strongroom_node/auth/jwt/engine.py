@@ -2,19 +2,25 @@
 
 import asyncio
 from collections.abc import Sequence
+from itertools import product
 from typing import Any, Final
 
+import msgspec
 from joserfc.jwk import Key
 
+from strongroom_node.auth.jwt.claims import Claims
+from strongroom_node.auth.jwt.entra import EntraDirectory, EntraSettings
+from strongroom_node.auth.jwt.google import GoogleDirectory, GoogleSettings
 from strongroom_node.auth.jwt.provider import Metadata, Provider
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.auth.jwt.remembered import Remembered
 from strongroom_node.auth.jwt.signed import ALGORITHMS, SignedToken, key_of_pem
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.login import require_unchanged
 from strongroom_node.sdk.names import is_name
 from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.web import WebFailed
 
 EXCHANGES_MAX: Final = 16
 """Codes that are exchanged at a time: made-up ones cannot make us flood the provider."""
@@ -33,21 +39,55 @@ class Issuer:
         self.metadata: Remembered[Metadata] = Remembered(self.provider.metadata, now)
         self.exchanges = asyncio.Semaphore(EXCHANGES_MAX)
         self._fixed = tuple(key_of_pem(text) for text in config.jwt_validation_pubkeys)
-        self._asked: Remembered[tuple[Key, ...]] = Remembered(self.provider.keys, now)
+        self._key_sets: list[Remembered[tuple[Key, ...]]] = [
+            Remembered((self.provider if source is config else Provider(source)).keys, now)
+            for source in config.split_by_key_set()
+        ]
+        settings = parse_provider_config(config)
+        self._entra = EntraDirectory(settings, self.provider.tls) if isinstance(settings, EntraSettings) else None
+        self._google = GoogleDirectory(settings, engine.system) if isinstance(settings, GoogleSettings) else None
 
     async def claims(self, text: str, default: tuple[str, ...] = ALGORITHMS) -> dict[str, Any]:
-        """What a token says whose signature is right. Raises BadRequest, or UpstreamFailed.
+        """Verify a token's signature and return its claims. Raises BadRequest, or UpstreamFailed.
 
-        Keys are asked for again if the token names one that is unknown, or none and no known one fits.
+        Keys are fetched again if the token names an unknown key, or names none and no cached key fits.
+        An unreachable key set does not block the tokens of the others.
         """
         token = SignedToken(text)
         algorithms = self.config.jwt_supported_algs or default
-        found = await _signed(token, self._fixed or await self._asked.get(), algorithms)
-        if found is None and not self._fixed:
-            found = await _signed(token, await self._asked.get(token.names_one_of), algorithms)
-        if found is None:
-            raise BadRequest("error validating token: no known key successfully validated the token signature")
-        return found
+        if (claims := await _signed(token, self._fixed, algorithms)) is not None:
+            return claims
+        key_sets = sorted(self._key_sets, key=lambda key_set: not token.names_one_of(key_set.cached or ()))
+        failure = None
+        for may_refresh, key_set in product((False, True), key_sets):
+            try:
+                keys = await (key_set.get(token.names_one_of) if may_refresh else key_set.get())
+            except UpstreamFailed as error:
+                failure = error
+                continue
+            if (claims := await _signed(token, keys, algorithms)) is not None:
+                return claims
+        raise failure or BadRequest("error validating token: no known key successfully validated the token signature")
+
+    async def extend_claims(self, claims: Claims, role: Role, access_token: str, *, is_callers_token: bool) -> Claims:
+        """Add what the provider's directory knows of the user, so that `bound_claims` sees it. Raises BadRequest."""
+        try:
+            if self._entra is not None:
+                return await self._entra.extend(claims, role, access_token, is_callers_token=is_callers_token)
+            if self._google is not None:
+                return await self._google.extend(claims, role)
+        except WebFailed as error:
+            raise BadRequest(f"failed to fetch groups or user info: {error}") from error
+        return claims
+
+
+def parse_provider_config(config: Config) -> EntraSettings | GoogleSettings | None:
+    """Return the settings of a provider that has a directory. Raises msgspec.ValidationError."""
+    if config.provider == "azure":
+        return msgspec.convert(config.provider_config, EntraSettings, strict=False)
+    if config.provider == "gsuite":
+        return msgspec.convert(config.provider_config, GoogleSettings, strict=False)
+    return None
 
 
 async def _signed(token: SignedToken, keys: Sequence[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:

@@ -23,10 +23,12 @@ async def login(engine: JWTEngine, request: Request) -> Response | None:
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
     found = await issuer.claims(token)
-    engine.require_unchanged(issuer, name, role)
     expected = Expected(issuer.config.bound_issuer, role.bound_subject, role.bound_audiences)
     claims.check(found, expected, role, engine.system.now())
-    return Response(login=claims.login(found, name, role, issuer.config.provider))
+    access_token = request.get("distributed_claim_access_token", "").strip()
+    extended = await issuer.extend_claims(found, role, access_token, is_callers_token=True)
+    engine.require_unchanged(issuer, name, role)
+    return Response(login=claims.login(extended, name, role, issuer.config.provider))
 
 
 async def renew(engine: JWTEngine, request: Request) -> Response | None:
@@ -43,6 +45,9 @@ PATHS = (
         "login",
         fields={
             "jwt": Text("The signed token.", secret=True),
+            "distributed_claim_access_token": Text(
+                "Access token for the user's groups in Microsoft Graph.", secret=True
+            ),
             "role": Text("The role to log in with; the mount's default unless it is given."),
         },
         update=login,

@@ -74,7 +74,8 @@ async def callback(engine: JWTEngine, request: Request) -> Response | None:
     if begun.client_nonce and not hmac.compare_digest(begun.client_nonce, mine):
         raise BadRequest("invalid client_nonce")
     async with issuer.exchanges:
-        found = await _answered(engine, issuer, begun, role, str(request.get("code", "")))
+        found, access_token = await _redeem(engine, issuer, begun, role, str(request.get("code", "")))
+    found = await issuer.extend_claims(found, role, access_token, is_callers_token=False)
     engine.require_unchanged(issuer, begun.role, role)
     if role.verbose_oidc_logging:
         _log.debug("claims of an oidc login", role=begun.role, names=sorted(found))
@@ -123,28 +124,28 @@ def _begun(engine: JWTEngine, issuer: Issuer, request: Request) -> tuple[State, 
     return begun, role
 
 
-async def _answered(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, code: str) -> Claims:
-    """What the provider says of the user, for the code or the token that the browser brought. Raises BadRequest."""
+async def _redeem(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, code: str) -> tuple[Claims, str]:
+    """Return the user's claims and access token for a code, or only claims for a posted ID token. Raises BadRequest."""
     if not code:
         early = engine.view.get(begun.place)
         if not early:
             raise BadRequest(f"{FAILED} No code or id_token received.")
-        return await _verified(engine, issuer, begun, role, early.decode())
+        return await _verified(engine, issuer, begun, role, early.decode()), ""
     metadata = await issuer.metadata.get()
     try:
         answer = await issuer.provider.exchange(metadata, code, begun.redirect_uri, _verifier(issuer, begun))
     except WebFailed as error:
         raise BadRequest(f"{FAILED} Error exchanging oidc code: {error}") from error
     found = await _verified(engine, issuer, begun, role, str(answer.get("id_token", "")))
-    access_token = answer.get("access_token")
-    if not metadata.userinfo_endpoint or not isinstance(access_token, str):
-        return found
+    access_token = str(answer.get("access_token") or "")
+    if not metadata.userinfo_endpoint or not access_token:
+        return found, access_token
     try:
         more = await issuer.provider.user(metadata, access_token)
     except WebFailed as error:
         _log.warning("the provider tells nothing more of the user", mount=engine.mount.path, reason=str(error))
-        return found
-    return {**found, **more} if more.get("sub") == found.get("sub") else found  # section 5.3.2
+        return found, access_token
+    return ({**found, **more} if more.get("sub") == found.get("sub") else found), access_token  # section 5.3.2
 
 
 async def _verified(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, token: str) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 import re
 import ssl
 from base64 import b64encode
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlencode
 
 import msgspec
@@ -15,7 +15,9 @@ from strongroom_node.sdk.web import WebFailed, ask, trusting
 
 WELL_KNOWN: Final = "/.well-known/openid-configuration"
 _OK: Final = 200
-_ERROR_CODE: Final = re.compile(r"[a-z_]{1,40}")
+_ERROR_CODE: Final = re.compile(r"[A-Za-z_]{1,40}")
+
+T = TypeVar("T")
 
 
 class Metadata(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,7 +43,7 @@ class Provider:
         self._document = config.oidc_discovery_url.rstrip("/") + WELL_KNOWN if config.oidc_discovery_url else ""
         authority = config.oidc_discovery_ca_pem if self._document else config.jwks_ca_pem
         is_asked = not config.jwt_validation_pubkeys
-        self._tls: ssl.SSLContext | None = trusting(authority) if authority and is_asked else None
+        self.tls: ssl.SSLContext | None = trusting(authority) if authority and is_asked else None
 
     async def metadata(self) -> Metadata:
         """The provider's document, which must be about the issuer that the operator named."""
@@ -92,10 +94,29 @@ class Provider:
     async def _json(
         self, method: str, url: str, headers: dict[str, str] | None = None, body: bytes | None = None
     ) -> Any:
-        answer = await ask(method, url, named_by=self._document, headers=headers, body=body, tls=self._tls)
-        if answer.status != _OK:
-            raise WebFailed(f"the provider answered with status {answer.status}{_error_code(answer.body)}")
-        return answer.json()
+        return await request_json(
+            method, url, object, named_by=self._document, headers=headers, body=body, tls=self.tls
+        )
+
+
+async def request_json(
+    method: str,
+    url: str,
+    kind: type[T],
+    *,
+    named_by: str = "",
+    headers: dict[str, str] | None = None,
+    body: bytes | None = None,
+    tls: ssl.SSLContext | None = None,
+) -> T:
+    """Send a request with `web.ask`, and convert the JSON of a 200 response to a type. Raises WebFailed."""
+    response = await ask(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
+    if response.status != _OK:
+        raise WebFailed(f"the provider answered with status {response.status}{_error_code(response.body)}")
+    try:
+        return msgspec.convert(response.json(), kind)
+    except msgspec.ValidationError:
+        raise WebFailed("the provider's response has an unexpected shape") from None
 
 
 def _error_code(body: bytes) -> str:
@@ -104,4 +125,6 @@ def _error_code(body: bytes) -> str:
         code = msgspec.json.decode(body, type=dict[str, Any]).get("error")
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return ""
+    if isinstance(code, dict):  # Microsoft Graph has a `code`, Google's APIs a `status`
+        code = code.get("status") or code.get("code")
     return f" ({code})" if isinstance(code, str) and _ERROR_CODE.fullmatch(code) else ""

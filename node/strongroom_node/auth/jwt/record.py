@@ -30,10 +30,20 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     oidc_response_mode: str = ""
     oidc_response_types: tuple[str, ...] = ()
     provider_config: dict[str, Any] = {}
+    jwks_pairs: tuple[dict[str, Any], ...] = ()
 
     def __repr__(self) -> str:
         """Without keys and secrets."""
-        return f"<Config {self.oidc_discovery_url or self.jwks_url or 'of public keys'}>"
+        return f"<Config {self.oidc_discovery_url or self.jwks_url or 'of several keys'}>"
+
+    def split_by_key_set(self) -> "list[Config]":
+        """Return one configuration for each key set that is fetched."""
+        if self.jwks_pairs:
+            return [
+                Config(state_key=self.state_key, jwks_url=pair["jwks_url"], jwks_ca_pem=pair.get("jwks_ca_pem") or "")
+                for pair in self.jwks_pairs
+            ]
+        return [] if self.jwt_validation_pubkeys else [self]
 
     @property
     def provider(self) -> str:

@@ -29,6 +29,11 @@ class Remembered(Generic[T]):
         self._failure = ""
         self._asking = asyncio.Lock()
 
+    @property
+    def cached(self) -> T | None:
+        """The latest response, however old it is."""
+        return self._known
+
     async def get(self, is_enough: Callable[[T], bool] = lambda _: True) -> T:
         """The answer; a new one if it is old or not enough, unless that was asked for just now.
 

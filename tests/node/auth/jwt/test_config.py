@@ -2,8 +2,9 @@
 
 import pytest
 from joserfc.jwk import ECKey
+from support.openid import running_provider
 
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 
 KEY = ECKey.generate_key("P-256").as_pem(private=False).decode()
 SOURCE = "exactly one of"
@@ -36,7 +37,11 @@ async def test_nothing_shows_secrets(people):
         ({"jwt_validation_pubkeys": KEY, "jwt_supported_algs": "HS256"}, 'unsupported signing algorithm "HS256"'),
         ({"jwt_validation_pubkeys": KEY, "jwt_supported_algs": "none"}, 'unsupported signing algorithm "none"'),
         ({"oidc_discovery_url": "https://x", "oidc_client_id": "x"}, "must be set for OIDC"),
-        ({"jwks_url": "https://x", "provider_config": {"provider": "azure"}}, "unsupported provider"),
+        ({"jwks_url": "https://x", "provider_config": {"provider": "okta"}}, "unsupported provider"),
+        ({"jwks_pairs": [{"jwks_ca_pem": "x"}]}, "jwks_pairs.*jwks_url"),
+        ({"jwks_pairs": "["}, "jwks_pairs.*a list of maps"),
+        ({"jwks_pairs": [{"jwks_url": "http://127.0.0.1:1"}], "jwks_ca_pem": "x"}, "as part of the 'jwks_pairs'"),
+        ({"jwks_pairs": [{"jwks_url": "http://127.0.0.1:1"}]}, "error checking jwks URL"),
         ({"jwks_url": "https://x", "jwks_ca_pem": "x"}, "CA PEM"),
         ({"jwks_url": "file:///etc/passwd"}, "error checking jwks URL"),
         ({"oidc_discovery_url": "http://127.0.0.1:1"}, "error checking oidc discovery URL"),
@@ -61,3 +66,26 @@ async def test_a_provider_must_be_who_it_says(people, provider, document):
     provider.document = document
     with pytest.raises(BadRequest, match="error checking oidc discovery URL"):
         await people.configure(provider)
+
+
+async def test_jwks_pairs_trust_each_key_set_and_survive_the_loss_of_one(issued, provider):
+    with running_provider() as other:
+        pairs = [{"jwks_url": f"{each.address}/jwks", "jwks_ca_pem": each.certificate} for each in (other, provider)]
+        await issued.request("update", "config", {"jwks_pairs": pairs})
+        assert (await issued.body("read", "config"))["jwks_pairs"] == pairs
+        assert (await issued.login(other.sign(sub="bob"))).alias == "bob"
+        assert (await issued.login(provider.sign())).alias == "ann"
+        provider.keys = provider.shown = [provider.new_key()]
+        with pytest.raises(BadRequest, match="no known key"):
+            await issued.login(provider.sign())
+        issued.clock.advance(6)
+        assert await issued.login(provider.sign())
+    issued.clock.advance(4000)
+    assert await issued.login(provider.sign(exp=1 << 40))
+    with pytest.raises(UpstreamFailed):
+        await issued.login(other.sign(exp=1 << 40))
+
+
+async def test_unused_keys_of_provider_config_get_a_warning(mount):
+    settings = {"jwt_validation_pubkeys": KEY, "provider_config": {"provider": "azure", "fetch_group": True}}
+    assert "no effect: fetch_group" in (await mount.request("update", "config", settings)).warnings[0]

@@ -1,0 +1,97 @@
+"""Microsoft Entra ID (`provider_config` `azure`): fetch a user's groups from Microsoft Graph.
+
+A token holds at most 200 groups. Beyond that, it has an overage claim that points to Graph instead.
+
+Source: https://learn.microsoft.com/entra/identity-platform/id-token-claims-reference#groups-overage-claim
+"""
+
+import ssl
+from typing import Final
+from urllib.parse import quote, urlsplit
+
+import msgspec
+
+from strongroom_node.auth.jwt.claims import Claims, find, with_claim
+from strongroom_node.auth.jwt.provider import request_json
+from strongroom_node.auth.jwt.record import Role
+from strongroom_node.sdk.web import WebFailed
+
+GRAPH_URLS: Final = {
+    "graph.microsoft.com": "https://graph.microsoft.com",
+    "graph.windows.net": "https://graph.microsoft.com",
+    "graph.microsoft.us": "https://graph.microsoft.us",
+    "graph.microsoftazure.us": "https://graph.microsoft.us",
+    "dod-graph.microsoft.us": "https://dod-graph.microsoft.us",
+    "microsoftgraph.chinacloudapi.cn": "https://microsoftgraph.chinacloudapi.cn",
+    "graph.chinacloudapi.cn": "https://microsoftgraph.chinacloudapi.cn",
+}
+"""Graph's URL by the host in an overage claim, which may be the retired Azure AD Graph. No other host gets a token."""
+
+_GRAPH_HOST_BY_ISSUER: Final = {
+    "login.microsoftonline.us": "graph.microsoft.us",
+    "login.partner.microsoftonline.cn": "microsoftgraph.chinacloudapi.cn",
+}
+
+
+class EntraSettings(msgspec.Struct, frozen=True):
+    """With `fetch_groups`, groups always come from Graph, not only after an overage."""
+
+    fetch_groups: bool = False
+
+
+class _MemberObjects(msgspec.Struct):
+    value: list[str]
+
+
+class EntraDirectory:
+    """Calls Graph with the access token of the user who logs in."""
+
+    def __init__(self, settings: EntraSettings, tls: ssl.SSLContext | None) -> None:
+        """`tls` trusts `oidc_discovery_ca_pem`, which Vault also applies to Graph."""
+        self._settings = settings
+        self._tls = tls
+
+    async def extend(self, claims: Claims, role: Role, access_token: str, *, is_callers_token: bool) -> Claims:
+        """Return the claims with the user's groups from Graph, if they are needed. Raises WebFailed."""
+        if not role.groups_claim:
+            return claims
+        if self._settings.fetch_groups:
+            url = _build_user_url(claims, is_callers_token=is_callers_token)
+        elif find(claims, role.groups_claim) is not None or not (url := _read_overage_url(claims, role.groups_claim)):
+            return claims
+        if not access_token:
+            raise WebFailed(
+                "Microsoft Graph needs an access token: use the code flow or distributed_claim_access_token"
+            )
+        headers = {"Authorization": f"Bearer {access_token}", "Content-Type": "application/json"}
+        body = b'{"securityEnabledOnly":false}'
+        groups = await request_json("POST", url, _MemberObjects, headers=headers, body=body, tls=self._tls)
+        return with_claim(claims, role.groups_claim, groups.value)
+
+
+def _build_user_url(claims: Claims, *, is_callers_token: bool) -> str:
+    """Return the URL of the user's memberships.
+
+    A caller could send another user's access token, so then `/me` would grant that user's groups.
+    """
+    issuer_host = str(claims.get("iss", "")).removeprefix("https://").partition("/")[0]
+    graph_url = GRAPH_URLS[_GRAPH_HOST_BY_ISSUER.get(issuer_host, "graph.microsoft.com")]
+    if not is_callers_token:
+        return f"{graph_url}/v1.0/me/getMemberObjects"
+    object_id = claims.get("oid")
+    if not isinstance(object_id, str) or not object_id:
+        raise WebFailed('the token has no "oid" claim that names the user in Microsoft Graph')
+    return f"{graph_url}/v1.0/users/{quote(object_id, safe='')}/getMemberObjects"
+
+
+def _read_overage_url(claims: Claims, groups_claim: str) -> str:
+    """Return the Graph URL of a distributed claim (OpenID Connect Core 1.0, 5.6.2), or "" if there is none."""
+    source = find(claims, f"/_claim_names/{groups_claim.removeprefix('/')}")
+    endpoint = find(claims, f"/_claim_sources/{source}/endpoint") if isinstance(source, str) else None
+    if not isinstance(endpoint, str):
+        return ""
+    try:
+        parts = urlsplit(endpoint)
+        return f"{GRAPH_URLS[parts.netloc]}/v1.0{parts.path.removeprefix('/v1.0')}"
+    except (KeyError, ValueError):
+        raise WebFailed("the overage claim does not point to Microsoft Graph") from None

@@ -1,0 +1,167 @@
+"""Google Workspace (`provider_config` `gsuite`): fetch a user's groups and custom schemas from the Directory API.
+
+Source: https://developers.google.com/identity/protocols/oauth2/service-account, and the Admin SDK's `groups.list` and
+`users.get`.
+"""
+
+import asyncio
+import os
+from collections import deque
+from pathlib import Path
+from typing import Annotated, Any, Final, TypeVar
+from urllib.parse import quote, urlencode
+
+import msgspec
+from joserfc import jwt
+from joserfc.errors import JoseError
+from joserfc.jwk import RSAKey
+
+from strongroom_node.auth.jwt.claims import Claims, read_user, with_claim
+from strongroom_node.auth.jwt.provider import request_json
+from strongroom_node.auth.jwt.record import Role
+from strongroom_node.auth.jwt.remembered import Remembered
+from strongroom_node.sdk.system import SystemView
+from strongroom_node.sdk.web import WebFailed
+
+DIRECTORY_URL: Final = "https://admin.googleapis.com/admin/directory/v1"
+_SCOPES: Final = " ".join(
+    f"https://www.googleapis.com/auth/admin.directory.{kind}.readonly" for kind in ("group", "user")
+)
+
+ASSERTION_TTL_SECONDS: Final = 3600
+"""The longest that Google accepts."""
+KEY_FILE_BYTES_MAX: Final = 64 << 10
+"""A key file has about 2,400 bytes."""
+LOOKUP_TIMEOUT_SECONDS: Final = 50.0
+"""For all requests of one login. Vault's CLI waits 60 s."""
+GROUP_REQUESTS_MAX: Final = 1000
+"""For one login: one request for each group that is searched for parents. Google's default quota is 2,400 a minute."""
+
+T = TypeVar("T")
+
+
+class GoogleSettings(msgspec.Struct, frozen=True):
+    """The keys of `provider_config`. `gsuite_service_account` is a key file's path or its content."""
+
+    gsuite_service_account: str = ""
+    gsuite_admin_impersonate: str = ""
+    impersonate_principal: str = ""
+    fetch_groups: bool = False
+    fetch_user_info: bool = False
+    groups_recurse_max_depth: Annotated[int, msgspec.Meta(ge=0)] = 0
+    user_custom_schemas: str = ""
+    domain: str = ""
+
+    def __repr__(self) -> str:
+        """Omit the service account's key."""
+        return "<GoogleSettings>"
+
+
+class _KeyFile(msgspec.Struct, frozen=True):
+    client_email: str
+    private_key: str
+    private_key_id: str = ""
+    token_uri: str = "https://oauth2.googleapis.com/token"
+
+
+class _Token(msgspec.Struct):
+    access_token: str
+
+
+class _Group(msgspec.Struct):
+    email: str
+
+
+class _GroupPage(msgspec.Struct, rename="camel"):
+    groups: tuple[_Group, ...] = ()
+    next_page_token: str = ""
+
+
+class _User(msgspec.Struct, rename="camel"):
+    custom_schemas: dict[str, dict[str, Any]] = {}
+
+
+def sign_assertion(settings: GoogleSettings, now: float) -> tuple[str, str]:
+    """Return the token endpoint and a signed grant for it (RFC 7523). Blocks. Raises ValueError for an unusable key."""
+    source = settings.gsuite_service_account
+    if not source and not settings.impersonate_principal:
+        source = os.environ.get("GOOGLE_APPLICATION_CREDENTIALS", "")
+    if not source:
+        raise ValueError(
+            "gsuite_service_account is needed: impersonate_principal and GCE credentials are not supported"
+        )
+    try:
+        key_file = msgspec.json.decode(source if source.lstrip().startswith("{") else _read(source), type=_KeyFile)
+        claims = {"iss": key_file.client_email, "scope": _SCOPES, "aud": key_file.token_uri}
+        claims |= {"sub": settings.gsuite_admin_impersonate} if settings.gsuite_admin_impersonate else {}
+        times = {"iat": int(now), "exp": int(now) + ASSERTION_TTL_SECONDS}
+        header = {"alg": "RS256", "kid": key_file.private_key_id}
+        return key_file.token_uri, jwt.encode(header, claims | times, RSAKey.import_key(key_file.private_key))
+    except (OSError, ValueError, TypeError, RecursionError, msgspec.DecodeError, JoseError):
+        # One message for every cause, so that it reveals nothing about the node's files.
+        raise ValueError("gsuite_service_account is neither a service account's JSON key nor the path of one") from None
+
+
+def _read(path: str) -> bytes:
+    if not Path(path).is_file():  # a pipe would block the thread
+        raise FileNotFoundError
+    with Path(path).open("rb") as file:
+        return file.read(KEY_FILE_BYTES_MAX)
+
+
+class GoogleDirectory:
+    """Calls the Directory API as a service account, whose access token is cached."""
+
+    def __init__(self, settings: GoogleSettings, system: SystemView) -> None:
+        """Send no request yet."""
+        self._settings = settings
+        self._system = system
+        self._access_token: Remembered[str] = Remembered(self._fetch_access_token, system.now)
+
+    async def extend(self, claims: Claims, role: Role) -> Claims:
+        """Return the claims with the user's custom schemas and groups, as configured. Raises WebFailed."""
+        settings, user = self._settings, read_user(claims, role)
+        try:
+            async with asyncio.timeout(LOOKUP_TIMEOUT_SECONDS):
+                if settings.fetch_user_info and settings.user_custom_schemas:
+                    query = {"projection": "custom", "customFieldMask": settings.user_custom_schemas}
+                    profile = await self._get(f"users/{quote(user, safe='')}", _User, fields="customSchemas", **query)
+                    claims = {**claims, **profile.custom_schemas}
+                if settings.fetch_groups and role.groups_claim:
+                    claims = with_claim(claims, role.groups_claim, await self._list_groups(user))
+        except TimeoutError:
+            raise WebFailed(f"Google's directory took more than {LOOKUP_TIMEOUT_SECONDS:.0f} seconds") from None
+        return claims
+
+    async def _list_groups(self, user: str) -> list[str]:
+        """Search breadth first, so that each group is reached at its lowest depth and cycles end."""
+        groups: dict[str, None] = {}
+        queries = deque([(user, 0, "")])
+        for _ in range(GROUP_REQUESTS_MAX):
+            member, depth, page_token = queries.popleft()
+            query = {"userKey": member, "domain": self._settings.domain, "pageToken": page_token}
+            page = await self._get("groups", _GroupPage, fields="nextPageToken,groups(email)", **query)
+            if page.next_page_token:
+                queries.appendleft((member, depth, page.next_page_token))
+            for group in page.groups:
+                if group.email not in groups and depth < self._settings.groups_recurse_max_depth:
+                    queries.append((group.email, depth + 1, ""))
+                groups[group.email] = None
+            if not queries:
+                return list(groups)
+        raise WebFailed(f"the groups need more than {GROUP_REQUESTS_MAX} requests: lower groups_recurse_max_depth")
+
+    async def _get(self, path: str, kind: type[T], **query: str) -> T:
+        url = f"{DIRECTORY_URL}/{path}?{urlencode({name: value for name, value in query.items() if value})}"
+        return await request_json(
+            "GET", url, kind, headers={"Authorization": f"Bearer {await self._access_token.get()}"}
+        )
+
+    async def _fetch_access_token(self) -> str:
+        try:
+            url, assertion = await self._system.run_blocking(sign_assertion, self._settings, self._system.now())
+        except ValueError as error:
+            raise WebFailed(str(error)) from error
+        form = urlencode({"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion})
+        headers = {"Content-Type": "application/x-www-form-urlencoded"}
+        return (await request_json("POST", url, _Token, headers=headers, body=form.encode())).access_token
