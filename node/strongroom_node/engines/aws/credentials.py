@@ -31,9 +31,9 @@ async def _make(engine: AWSEngine, request: Request) -> Response | None:
 
 _FIELDS: Final = {
     "name": Text("Name of the role."),
-    "role_arn": Text("Which AWS role to assume, if there are several.", query=True),
-    "role_session_name": Text("Name of the session of an assumed role.", query=True),
-    "ttl": Duration("How long the session lasts; users last as long as config/lease says.", query=True),
+    "role_arn": Text("Which AWS role to assume, if there are several."),
+    "role_session_name": Text("Name of the session of an assumed role."),
+    "ttl": Duration("How long the session lasts; users last as long as config/lease says."),
     "mfa_code": Text("Code of the role's second factor.", secret=True),
 }
 
