@@ -54,6 +54,7 @@ class SystemQueue(Reach):
 
     waiting: dict[str, Lease] = field(default_factory=dict)
     logged_at: float = 0.0
+    lag_logged_at: float = 0.0
     cursor: str = ""
     """The last lease that was taken of those held in the store.
 

@@ -76,11 +76,20 @@ class Removal:
         """Ends when the removal of this lease that is under way does."""
         return self._running.get(lease_id)
 
-    async def remove(self, leases: Iterable[Lease], *, exactly: bool = False) -> Results:
+    async def wait_out(self, intents: Sequence[Lease]) -> list[Lease]:
+        """Claim intents, wait until nothing can still be creating their secrets, and return those that were claimed.
+
+        Raises StorageError if this node cannot go on.
+        """
+        claimed = await self._claim(intents, {}, exactly=True)
+        await self._wait_for_creation(claimed)
+        return claimed
+
+    async def remove(self, leases: Iterable[Lease], *, exactly: bool = False, has_waited: bool = False) -> Results:
         """Take back the secrets of leases of one mount and kind, and forget what is gone.
 
         Leaves out what somebody else is removing, and if `exactly` also what is not any more as it was passed.
-        Raises StorageError if this node cannot go on.
+        `has_waited` says that `wait_out` has returned the intents. Raises StorageError if this node cannot go on.
         """
         seen = [lease for lease in leases if lease.id not in self._running]
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -88,6 +97,8 @@ class Removal:
         try:
             before: dict[str, Lease] = {}
             current = await self._claim(seen, before, exactly=exactly)
+            if not has_waited:
+                await self._wait_for_creation(current)
             errors = await self._take_back(current)
             await self.forget(lease.id for lease, error in zip(current, errors, strict=True) if error is None)
             # Without an answer the secret may be gone: then the removal stays due, as after a stop of this node.
@@ -130,11 +141,13 @@ class Removal:
             current.append(lease)
 
         await self.change(seen, claim)
-        # Also for one that was claimed before: whoever did so may not have waited to the end.
-        wait_seconds = max((lease.making.wait_seconds for lease in current if lease.making is not None), default=0.0)
+        return current
+
+    async def _wait_for_creation(self, leases: Sequence[Lease]) -> None:
+        """Wait even for intents that were claimed earlier: the node that claimed them may have stopped meanwhile."""
+        wait_seconds = max((lease.making.wait_seconds for lease in leases if lease.making is not None), default=0.0)
         if wait_seconds:
             await self._pause(wait_seconds)
-        return current
 
     async def _leave(self, refused: Sequence[Lease], before: Mapping[str, Lease]) -> None:
         """Let leases last as long as they did before, since their secrets were not taken back."""

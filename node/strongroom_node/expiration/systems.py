@@ -29,7 +29,10 @@ QUICK_SECONDS: Final = 0.25
 """Within this time a quick system has removed some. For one that has not, nobody else waits."""
 
 LOG_SECONDS: Final = 60.0
-"""Between two log messages about one system that is away."""
+"""Between two log messages about one system that is unreachable or behind."""
+
+LAG_SECONDS_MAX: Final = 30.0
+"""Revoking a lease later than this after its expiry logs a warning. A failover delays it by a few seconds only."""
 
 _log = structlog.get_logger("expiration")
 
@@ -47,6 +50,7 @@ class Systems:
         self._queues: dict[str, SystemQueue] = {}
         self.running = Running()
         self._known: set[str] = set()
+        self._waited: set[str] = set()  # ids of intents that can be removed without waiting again
         self._patience = PATIENCE_SECONDS
         self._has_removed = asyncio.Event()
 
@@ -127,9 +131,14 @@ class Systems:
                 if not batch:
                     is_empty = True
                     break
+                if intents := [lease for lease in batch if self._must_wait(lease)]:
+                    self.running.begin(f"{key}/intents", self._wait_out(intents))
+                    if not (batch := [lease for lease in batch if not self._must_wait(lease)]):
+                        continue
                 try:
                     await self._index.turns.next()
-                    results = await self._removal.remove(batch, exactly=True)
+                    await self._log_lag(key, queue, batch)
+                    results = await self._removal.remove(batch, exactly=True, has_waited=True)
                 finally:
                     self._known.difference_update(lease.id for lease in batch)
                 if not results:
@@ -144,6 +153,24 @@ class Systems:
             self._has_removed.set()
             if is_empty:
                 del self._queues[key]
+
+    def _must_wait(self, lease: Lease) -> bool:
+        making = lease.making
+        return making is not None and making.wait_seconds > 0 and not (making.is_claimed and lease.id in self._waited)
+
+    async def _wait_out(self, intents: list[Lease]) -> None:
+        """Wait for intents beside the queue; they stay due, and the next scan queues them again.
+
+        Each crash leaves some. In the queue, each of them would stall all leases of its system for `wait_seconds`.
+        """
+        try:
+            self._waited.update(lease.id for lease in await self._removal.wait_out(intents))
+            self._index.wake()
+        except StorageError as error:
+            _log.warning("expiration paused", error=type(error).__name__)
+        finally:
+            self._known.difference_update(lease.id for lease in intents)
+            self._index.forget(intents)
 
     async def _refill(self, key: str, queue: SystemQueue) -> None:
         """Take what is held in the store; what cannot be read is left to its place in the index."""
@@ -171,6 +198,7 @@ class Systems:
     async def _settle(self, queue: SystemQueue, batch: list[Lease], results: Results) -> None:
         """Store what came of a batch. If nobody in it got an answer, the system is away."""
         silent = {lease_id for lease_id, error in results.items() if isinstance(error, OUTAGES)}
+        self._waited -= results.keys() - silent
         if silent and len(silent) == len(results):
             queue.silent(self._now())
             await self.hold([lease for lease in batch if lease.id in silent])
@@ -190,6 +218,21 @@ class Systems:
             )
             await self._removal.failed(
                 {lease_id: f"failed to revoke entry: {error}" for lease_id, error in errors.items()}
+            )
+
+    async def _log_lag(self, key: str, queue: SystemQueue, batch: list[Lease]) -> None:
+        """Warn if a batch is late. Unreachable systems and failed attempts have warnings of their own."""
+        now = self._now()
+        expiries = [lease.expire_time for lease in batch if lease.making is None and not lease.attempts]
+        lag = now - min(expiries, default=now)
+        if lag > LAG_SECONDS_MAX and not queue.is_away and now - queue.lag_logged_at >= LOG_SECONDS:
+            queue.lag_logged_at = now
+            _log.warning(
+                "revocation is behind, expired credentials still exist",
+                mount=batch[0].mount,
+                system=batch[0].system,
+                number=len(batch) + await self.waiting(key),
+                seconds=round(lag),
             )
 
     async def _log_outage(self, queue: SystemQueue, lease: Lease, error: Exception | None) -> None:

@@ -9,6 +9,7 @@ from support.token_house import DAY, Stretches
 from strongroom_node.expiration import queue as queue_module
 from strongroom_node.expiration import removal as removal_module
 from strongroom_node.expiration import systems as systems_module
+from strongroom_node.expiration.lease import Making
 from strongroom_node.sdk.errors import SystemAway
 from strongroom_storage.errors import FrameInvalid
 
@@ -206,3 +207,59 @@ async def test_a_lease_that_cannot_be_read_keeps_no_other_from_being_tried_again
     await house.index.retry_irrevocable(lambda lease: lease.mount_accessor == "fake_1234", house.clock())
     await house.worker.sweep()
     assert house.revoked == [lease_id]
+
+
+@pytest.mark.parametrize("waiting_max", [1024, 8], ids=["in memory", "held in the store"])
+async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system(
+    house, owner, monkeypatch, waiting_max
+):
+    monkeypatch.setattr(queue_module, "WAITING_MAX", waiting_max)
+    monkeypatch.setattr(queue_module, "AT_ONCE_MAX", 4)
+    monkeypatch.setattr(systems_module, "PATIENCE_SECONDS", 0.0)
+    wait_is_over, leases_are_revoked = asyncio.Event(), asyncio.Event()
+    intents, leases, pauses = [], [], []
+
+    async def pause(seconds):
+        pauses.append(seconds)
+        await wait_is_over.wait()
+
+    async def revoke(lease):
+        house.revoked.append(lease.id)
+        if set(leases) <= set(house.revoked):
+            leases_are_revoked.set()
+
+    house.pause, house.revoke_secret = pause, revoke
+    house.attach()
+    for _ in range(5):
+        intent = house.intend(owner, making=Making(wait_seconds=20.0), ttl=60)
+        await intent.begin()
+        intents.append(intent.lease_id)
+        house.clock.pass_(1)
+        leases += [(await house.lease(owner, ttl=60)).secret.lease_id for _ in range(10)]
+        house.clock.pass_(1)
+    house.clock.pass_(60)
+    await house.worker.scan()
+    async with asyncio.timeout(20):
+        await leases_are_revoked.wait()
+    assert sorted(house.revoked) == sorted(leases), "no intent is removed before its wait is over"
+    wait_is_over.set()
+    await house.worker.sweep()
+    assert sorted(house.revoked) == sorted(leases + intents)
+    assert set(pauses) == {20.0}
+    assert len(pauses) <= len(intents)
+
+
+async def test_a_system_that_falls_behind_is_logged_once_a_minute(house, owner, monkeypatch):
+    monkeypatch.setattr(queue_module, "AT_ONCE_MAX", 1)
+    for _ in range(8):
+        await house.lease(owner, system="pg", ttl=10)
+
+    async def revoke(_lease):
+        house.clock.pass_(20)
+
+    house.revoke_secret = revoke
+    house.clock.pass_(10)
+    with capture_logs() as logs:
+        await house.worker.sweep()
+    assert {log["event"] for log in logs} == {"revocation is behind, expired credentials still exist"}
+    assert [(log["system"], log["number"], log["seconds"]) for log in logs] == [("pg", 6, 40), ("pg", 3, 100)]
