@@ -60,10 +60,11 @@ async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(house: House)
     old = await house.start("a")
     await house.leader()
     since = old.log.lead
-    # Another node takes over as it would after three silent seconds.
-    await house.sql("UPDATE {lead} SET renewed = renewed - interval '1 minute'")
     new = await house.start("b")
-    await until(lambda: new.log.is_active)
+    # Another node takes over as it would after three silent seconds. The old one may renew its lease first.
+    async with asyncio.timeout(20):
+        while not new.log.is_active:
+            await house.sql("UPDATE {lead} SET renewed = renewed - interval '1 minute' WHERE holder = 'a'")
     confirmed = old.log.confirm(since)
     with pytest.raises(ProposalRefused):
         await old.log.propose(write("late", b"v"))
