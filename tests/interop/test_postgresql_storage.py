@@ -1,0 +1,32 @@
+"""The suites of the PostgreSQL storage, on the oldest and the newest PostgreSQL."""
+
+# ruff: noqa: F403 -- pytest collects the imported tests again, with this module's fixtures
+
+from collections.abc import Iterator
+from unittest.mock import patch
+
+import pytest
+from cluster.postgresql.conftest import house  # noqa: F401
+from cluster.postgresql.test_appends import *
+from cluster.postgresql.test_database import *
+from cluster.postgresql.test_restoration import *
+from cluster.postgresql.test_schema import test_tables_are_made_once_by_nodes_that_start_together  # noqa: F401
+from cluster.postgresql.test_states import *
+from cluster.postgresql.test_store import *
+from deploy.test_postgresql import test_a_server_needs_no_other_rights  # noqa: F401
+from node.storages.test_postgresql import test_three_nodes_over_one_database  # noqa: F401
+from support.postgres import Postgres, running_postgres
+
+pytestmark = pytest.mark.interop
+
+
+@pytest.fixture(scope="module", params=[13, 18], ids="postgresql-{}".format)
+def postgres(request: pytest.FixtureRequest) -> Iterator[Postgres]:
+    """Run the shared server, and give tests that start their own the same version."""
+    with running_postgres(request.param) as server, patch("support.postgres.package", lambda _name: server._server):
+        yield server
+
+
+@pytest.fixture(autouse=True)
+def _each_version(postgres: Postgres) -> None:
+    """Run every test once for each version."""

@@ -1,0 +1,52 @@
+"""The PostgreSQL storage behind a real PgBouncer."""
+
+# ruff: noqa: F401 -- pytest collects the imported tests again, with this module's fixtures
+
+import asyncio
+from collections.abc import Iterator
+
+import asyncpg
+import pytest
+from cluster.postgresql.conftest import House, house
+from cluster.postgresql.test_appends import *  # noqa: F403
+from cluster.postgresql.test_restoration import *  # noqa: F403
+from cluster.postgresql.test_states import *  # noqa: F403
+from cluster.postgresql.test_store import *  # noqa: F403
+from node.storages.test_postgresql import test_three_nodes_over_one_database
+from support.pgbouncer import PgBouncer, running_pgbouncer
+from support.postgres import Postgres, running_postgres
+
+from strongroom_storage.errors import StorageError
+
+pytestmark = pytest.mark.interop
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[Postgres]:
+    with running_postgres(18) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def postgres(server: Postgres) -> Iterator[PgBouncer]:
+    """Give the imported tests a pooler in session mode in place of their server."""
+    with running_pgbouncer(server, ignore_startup_parameters="client_min_messages") as pooler:
+        yield pooler
+
+
+@pytest.mark.parametrize("mode", ["transaction", "statement"])
+@pytest.mark.parametrize("round_robin", ["0", "1"])
+@pytest.mark.parametrize("backends", [1, 2, 3])
+async def test_a_pooler_that_shares_backends_is_rejected_and_left_unchanged(
+    tmp_path, server, mode, round_robin, backends
+):
+    with running_pgbouncer(server, mode, server_round_robin=round_robin) as pooler:
+        async with asyncpg.create_pool(
+            pooler.url, min_size=backends, max_size=backends, statement_cache_size=0
+        ) as pool:
+            await asyncio.gather(*(pool.execute("SELECT pg_sleep(0.1)") for _ in range(backends)))
+            nodes = House(tmp_path, pooler.url)
+            nodes.settings["connect_retries_max"] = 0
+            with pytest.raises(StorageError, match="session mode"):
+                await nodes.start("a")
+            assert {await pool.fetchval("SHOW search_path") for _ in range(backends)} == {'"$user", public'}
