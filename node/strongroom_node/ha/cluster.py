@@ -219,7 +219,7 @@ class Cluster:
 
     async def note(self, node_id: str, told: NodeRecord) -> None:
         """Write down what a node tells of itself; the members follow if its cluster address is another one."""
-        address = told.cluster_address.removeprefix("https://")
+        address = told.cluster_address.rpartition("://")[2]  # older nodes send the scheme as it was configured
         known = self.log.members.addresses.get(node_id, address)
         is_moved = address not in {"", known}
         if is_moved and node_id != self.facts.node_id and not await has_left(self.store.peering, node_id, known, told):

@@ -17,7 +17,7 @@ from strongroom_node.config.sanitize import sanitized
 from strongroom_node.config.schema import SCALARS, ServerConfig, development_config
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.autopilot import UPDATE_SECONDS
-from strongroom_node.server.membership import join_targets
+from strongroom_node.server.membership import dialled, join_targets
 from strongroom_node.telemetry.log import LogSettings
 from strongroom_node.telemetry.metrics import MetricsSettings, own_hostname
 
@@ -144,7 +144,7 @@ def core_config(config: ServerConfig, options: ServerOptions, root_token: str) -
         max_lease_ttl=config.max_lease_ttl,
         cluster_name=config.cluster_name,
         api_addr=config.api_addr,
-        cluster_addr=config.cluster_addr,
+        cluster_addr=config.cluster_addr and f"https://{dialled(config.cluster_addr)}",  # the port always uses TLS
         storage_type=config.storage.type if config.storage is not None else "inmem",
         raw_endpoint=config.raw_storage_endpoint,
         user_lockout={kind: dict(given) for kind, given in config.user_lockout.items()},

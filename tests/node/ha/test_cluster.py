@@ -6,7 +6,7 @@ import time
 
 import pytest
 from support.authenticator import Authenticator
-from support.cluster import PATIENT, SHAMIR, Cluster, running_cluster
+from support.cluster import CONFIGURATION, PATIENT, SHAMIR, Cluster, running_cluster
 from support.server import free_port
 
 
@@ -515,3 +515,17 @@ def test_joining_by_hand_and_what_is_refused(tmp_path) -> None:
         assert first.ask("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "a b"}).status == 400
     finally:
         cluster.close()
+
+
+def test_members_have_no_scheme_in_their_address_whatever_cluster_addr_has(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("support.cluster.CONFIGURATION", CONFIGURATION.replace("https://", "http://"))
+    with running_cluster(tmp_path) as cluster:
+        expected = {node.name: f"127.0.0.1:{node.cluster_port}" for node in cluster}
+
+        def list_advertised():
+            nodes = cluster.root(cluster.leader(), "GET", "sys/ha-status").body["nodes"]
+            return {node["cluster_address"] for node in nodes if node["api_address"]}
+
+        cluster.wait(lambda: len(list_advertised()) == 3, "every node has reported its addresses")
+        assert list_advertised() == {f"https://{address}" for address in expected.values()}
+        assert {name: server["address"] for name, server in cluster.servers().items()} == expected
