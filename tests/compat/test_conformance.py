@@ -104,10 +104,12 @@ def replay(area: str, report: Path, *server: str) -> None:
     listed = {scenario for scenario in known("Every server") if scenario.startswith(f"{area}/")}
     if report.stem == "standby":
         listed |= {scenario for scenario in known("A standby") if scenario.startswith(f"{area}/")}
-    failed = {scenario for scenario, differences in found.items() if differences}
-    lines = [f"{scenario}: {difference}" for scenario in sorted(failed - listed) for difference in found[scenario][:4]]
-    assert not lines, "not as recorded:\n" + "\n".join(lines)
-    assert not listed - failed, f"listed in KNOWN.md, but not failing (remove the line): {sorted(listed - failed)}"
+    lines = [f"{scenario}: {difference}" for scenario, differences in found.items() for difference in differences]
+    excused = {entry: [line for line in lines if line.startswith((f"{entry}:", f"{entry} "))] for entry in listed}
+    unexpected = [line for line in lines if not any(line in known_lines for known_lines in excused.values())]
+    assert not unexpected, "not as recorded:\n" + "\n".join(unexpected[:40])
+    passing = sorted(entry for entry in listed if not excused[entry])
+    assert not passing, f"listed in KNOWN.md, but not failing (remove the line): {passing}"
 
 
 needs_recordings = pytest.mark.skipif(

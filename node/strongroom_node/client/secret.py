@@ -16,6 +16,7 @@ class Secret(NamedTuple):
     warnings: list[str] | None
     auth: Body | None
     wrap_info: Body | None
+    mount_type: str = ""
 
     def __repr__(self) -> str:
         """Without the contents, which are secrets."""
@@ -35,10 +36,22 @@ class Secret(NamedTuple):
             body["auth"] = order_keys(self.auth, AUTH_KEYS)
         if self.wrap_info is not None:
             body["wrap_info"] = order_keys(self.wrap_info, WRAP_KEYS)
+        if self.mount_type:
+            body["mount_type"] = self.mount_type
         return body
 
 
-ENVELOPE_KEYS = ("request_id", "lease_id", "lease_duration", "renewable", "data", "warnings", "auth", "wrap_info")
+ENVELOPE_KEYS = (
+    "request_id",
+    "lease_id",
+    "lease_duration",
+    "renewable",
+    "data",
+    "warnings",
+    "auth",
+    "wrap_info",
+    "mount_type",
+)
 AUTH_KEYS = (
     "client_token",
     "accessor",
@@ -90,6 +103,7 @@ def parse_secret(body: Body) -> Secret:
         warnings=[str(line) for line in warnings] if isinstance(warnings, list) and warnings else None,
         auth=auth if isinstance(auth, dict) else None,
         wrap_info=wrap_info if isinstance(wrap_info, dict) else None,
+        mount_type=str(body.get("mount_type") or ""),
     )
 
 

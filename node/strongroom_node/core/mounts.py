@@ -27,7 +27,8 @@ def default_mounts(now: float) -> list[Mount]:
     """What a new cluster starts with."""
 
     def make(path: str, kind: str, description: str, **more: object) -> Mount:
-        values = {"uuid": random_uuid(), "path": path, "type": kind, "accessor": new_accessor(kind)}
+        accessor = new_accessor(f"auth_{kind}" if more.get("is_auth") else kind)
+        values = {"uuid": random_uuid(), "path": path, "type": kind, "accessor": accessor}
         return msgspec.convert({**values, "description": description, "created": now, **more}, Mount)
 
     passes = {"passthrough_request_headers": ("Authorization",)}

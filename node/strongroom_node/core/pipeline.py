@@ -15,6 +15,7 @@ from strongroom_node.sdk.errors import (
     BadRequest,
     CredentialsInvalid,
     Internal,
+    InvalidToken,
     NotFound,
     PermissionDenied,
     PolicyDenied,
@@ -134,7 +135,7 @@ class Pipeline:
             return
         entry = tokens.lookup(request.token) if request.token else None
         if entry is None:
-            raise PermissionDenied
+            raise InvalidToken if request.token else PermissionDenied
         if entry.bound_cidrs and not address_in(request.remote_address, entry.bound_cidrs):
             raise PermissionDenied
         request.auth = entry
@@ -217,8 +218,10 @@ class Pipeline:
         if response is None:
             if request.operation in _ANSWERING:
                 raise NotFound
-        elif request.operation in LISTS and response.data is not None:
-            _check_list(response.data, request.page_limit)
+        else:
+            response.mount_type = route.mount.type
+            if request.operation in LISTS and response.data is not None:
+                _check_list(response.data, request.page_limit)
         if not request.data or declaration.arbitrary or request.data.keys() <= declaration.effective_fields:
             return response
         return warn_of_ignored_fields(request, declaration, response)

@@ -46,7 +46,8 @@ class Plugins:
             return engine_registry.load(name)
         point = self._outside.get((name, is_auth))
         if point is None:
-            raise BadRequest(f"plugin not found in the catalog: {name[:100]}")
+            available = ", ".join(self.names("auth" if is_auth else "secret"))
+            raise BadRequest(f"plugin not found in the catalog: {name[:100]} (available: {available})")
         loaded: Any = point.load()
         if not isinstance(loaded, EngineType):
             raise BadRequest(f'nil backend of type "{name[:100]}" returned from factory')
@@ -68,11 +69,11 @@ class Plugins:
         return kind, kind.make(context)
 
     def names(self, kind: str) -> list[str]:
-        """Names of what can be mounted: `secret` or `auth`; databases are engines of their own later."""
+        """List the plugins of a kind: `secret`, `auth` or `database`."""
         if kind == "auth":
             outside = [name for name, is_auth in self._outside if is_auth]
             return sorted({*auth_registry.BUILTIN, *outside} - {"token"})
         if kind == "secret":
             outside = [name for name, is_auth in self._outside if not is_auth]
             return sorted({*engine_registry.BUILTIN, *outside} - {"cubbyhole", "identity", "system"})
-        return []
+        return engine_registry.list_database_plugins()

@@ -45,6 +45,9 @@ def health(
         "replication_dr_mode": replication,
         "server_time_utc": int(parts.now()),
         "version": PRODUCT_VERSION,
+        "enterprise": False,
+        "echo_duration_ms": 0,  # Vault's standbys measure these two; nodes here send no echo requests
+        "clock_skew_ms": 0,
     }
     if auditing.writer.is_failing:
         state["audit_failing"] = True

@@ -31,3 +31,9 @@ def load(name: str) -> EngineType:
     """The engine type of a name. Raises KeyError for a name that is not in `BUILTIN`."""
     engine: EngineType = import_module(BUILTIN[name]).ENGINE
     return engine
+
+
+def list_database_plugins() -> list[str]:
+    """List the names that a connection of the database engine takes as `plugin_name`."""
+    names: list[str] = import_module(f"{BUILTIN['database']}.plugins.registry").list_names()
+    return names

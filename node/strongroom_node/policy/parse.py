@@ -29,6 +29,7 @@ _PATH_KEYS: Final = frozenset(
         "max_wrapping_ttl",
         "pagination_limit",
         "expiration",
+        "subscribe_event_types",  # narrows event subscriptions, which do not exist here
         *_WITHOUT_EFFECT,
     }
 )

@@ -24,6 +24,7 @@ class QuotaConfig(msgspec.Struct, frozen=True, kw_only=True):
     enable_rate_limit_audit_logging: bool = False
     enable_rate_limit_response_headers: bool = False
     rate_limit_exempt_paths: tuple[str, ...] = EXEMPT
+    absolute_rate_limit_exempt_paths: tuple[str, ...] = ()
 
 
 class Route(Protocol):
@@ -117,7 +118,7 @@ class QuotaStore:
             return
         if any(
             request.path == path or (path[-1] in "/*" and request.path.startswith(path.rstrip("*")))
-            for path in self._config.rate_limit_exempt_paths
+            for path in self._config.rate_limit_exempt_paths + self._config.absolute_rate_limit_exempt_paths
             if path
         ):
             return

@@ -21,6 +21,7 @@ def envelope(request_id: str, response: Response) -> dict[str, Any]:
         "wrap_info": None if wrapped is None else _wrap_info(wrapped),
         "warnings": response.warnings or None,
         "auth": None if auth is None or wrapped is not None else _auth(auth),
+        "mount_type": response.mount_type,
     }
     if response.flat and data is not None:
         return {**data, **body}

@@ -38,6 +38,13 @@ class PolicyDenied(PermissionDenied):
         super().__init__("1 error occurred:\n\t* permission denied\n\n")
 
 
+class InvalidToken(PermissionDenied):
+    """The token is unknown, expired or revoked. Vault's agent logs in again when it sees this text."""
+
+    def __init__(self) -> None:
+        super().__init__("2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n")
+
+
 class NotFound(RequestError):
     """Nothing is there; without a message the error list is empty."""
 

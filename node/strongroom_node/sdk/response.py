@@ -143,6 +143,8 @@ class Response(msgspec.Struct):
     """Names what is inside without giving it away; told beside the wrapping token if the answer is wrapped."""
     source: object = None
     """The decoded record that `data` is made of. A path that names the same object again tells the same data."""
+    mount_type: str = ""
+    """Set by the core."""
 
     def warn(self, message: str) -> None:
         """Add a warning for the caller."""

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 from strongroom_node.core.parts import Parts
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
-from strongroom_node.sdk.fields import StringList, Text
+from strongroom_node.sdk.fields import StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -78,9 +78,10 @@ def _capabilities(parts: Parts, acl: ACL, path: str) -> list[str]:
     return acl.capabilities(path) if spelling is None else acl.spelled(spelling).capabilities(spelling.one(path))
 
 
+_PATHS_LENGTH_MAX = PATHS_MAX * 4100  # a request path has at most 4,096 bytes
 _PATHS_FIELDS = {
-    "paths": StringList("Paths whose capabilities are wanted."),
-    "path": StringList("The same; the older name.", deprecated=True),
+    "paths": StringList("Paths whose capabilities are wanted.", max_length=_PATHS_LENGTH_MAX),
+    "path": StringList("The same; the older name.", deprecated=True, max_length=_PATHS_LENGTH_MAX),
 }
 
 PATHS = (
@@ -100,7 +101,11 @@ PATHS = (
     ),
     Path(
         "capabilities-self",
-        fields={**_PATHS_FIELDS, "token": Text("Not used.", secret=True)},
+        fields={
+            **_PATHS_FIELDS,
+            "token": Text("Not used.", secret=True),
+            "namespace": Unsupported("only the root namespace exists.", default="root"),
+        },
         update=of_self,
         where=Where.ANY,
         help="List what the asking token may do on the given paths.",

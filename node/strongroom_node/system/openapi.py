@@ -6,7 +6,7 @@ from typing import Any
 
 from strongroom_node.core.founding import PRODUCT_VERSION
 from strongroom_node.core.parts import Parts
-from strongroom_node.sdk.fields import Field
+from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
@@ -172,7 +172,9 @@ def _schema(declared: Field, *, described: bool = True) -> dict[str, Any]:
     if described and declared.description:
         schema["description"] = declared.description
     if declared.default is not None:
-        schema["default"] = declared.default
+        schema["default"] = int(declared.default) if schema.get("type") == "integer" else declared.default
+    if isinstance(declared, Placeholder):
+        schema["x-strongroom-support"] = type(declared).__name__.lower()
     if declared.choices:
         schema["enum"] = list(declared.choices)
     if declared.secret and schema.get("type") == "string":
@@ -189,7 +191,9 @@ def _operation(written: _Written, mount: Mount, path: Path, operation: Operation
     ours = _identifier(mount, path, operation)
     name = written.name(name_of(mount, path.pattern, verb), ours)
     body = {name: field for name, field in fields.items() if name not in captures and not field.query}
-    query = {name: field for name, field in fields.items() if name not in captures and field.query}
+    # A read or delete that shares its handler with the update takes the same fields from the query.
+    takes_all = verb in {"get", "delete"} and path.update is not None and path.handler(operation) == path.update
+    query = {name: field for name, field in fields.items() if name not in captures and (field.query or takes_all)}
     found: dict[str, Any] = {
         "operationId": name,
         "x-strongroom-id": ours,

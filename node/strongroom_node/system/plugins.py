@@ -73,6 +73,16 @@ async def reload(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"reload_id": request.id})
 
 
+async def reload_plugin(engine: "SystemEngine", request: Request) -> Response:
+    """Recreate the engines of one plugin, and warn if there is no such plugin."""
+    response = Response(data={"reload_id": request.id})
+    if request.get("name") in engine.parts.plugins.names(_kind(request)):
+        engine.parts.router.forget()
+    else:
+        response.warn("no plugins were reloaded")
+    return response
+
+
 _TYPED = {"type": Text("Kind of plugin."), "name": Text("Name of the plugin.")}
 
 PATHS = (
@@ -97,5 +107,11 @@ PATHS = (
         update=reload,
         sudo=True,
         help="Make the engines of a plugin anew.",
+    ),
+    Path(
+        "plugins/reload/{type}/{name}",
+        fields={**_TYPED, "scope": Text("Scope.")},
+        update=reload_plugin,
+        help="Recreate the engines of a plugin.",
     ),
 )

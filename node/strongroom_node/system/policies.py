@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.sdk.errors import NotFound
-from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Text, WrittenName
+from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Ignored, Text, WrittenName
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -122,7 +122,11 @@ PATHS = (
     Path("policies/password", list=password_names, help="List the password policies."),
     Path(
         "policies/password/{name}",
-        fields={**_NAME, "policy": Text("The password policy, in HCL.")},
+        fields={
+            **_NAME,
+            "policy": Text("The password policy, in HCL."),
+            "entropy_source": Ignored("passwords always come from the kernel's generator.", default="platform"),
+        },
         read=password_read,
         update=password_write,
         delete=password_delete,

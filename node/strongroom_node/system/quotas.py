@@ -6,8 +6,9 @@ import msgspec
 
 from strongroom_node.quotas.bucket import RateLimit
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Number, StringList, Text
+from strongroom_node.sdk.fields import Bool, Duration, Number, StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.records import updated
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
@@ -30,12 +31,14 @@ async def read(engine: "SystemEngine", request: Request) -> Response | None:
     return Response(
         data={
             "block_interval": int(rule.block_interval),
+            "group_by": "ip",
             "inheritable": rule.inheritable,
             "interval": int(rule.interval),
             "name": rule.name,
             "path": rule.path,
             "rate": int(rule.rate) if rule.rate.is_integer() else rule.rate,
             "role": rule.role,
+            "secondary_rate": 0,
             "type": "rate-limit",
         }
     )
@@ -93,17 +96,17 @@ async def delete(engine: "SystemEngine", request: Request) -> None:
 
 async def read_config(engine: "SystemEngine", _request: Request) -> Response:
     """The settings for all quotas."""
-    shown = msgspec.to_builtins(engine.parts.quotas.config())
-    return Response(data={**shown, "rate_limit_exempt_paths": list(shown["rate_limit_exempt_paths"])})
+    config = msgspec.structs.asdict(engine.parts.quotas.config())
+    return Response(data={name: list(value) if isinstance(value, tuple) else value for name, value in config.items()})
 
 
 async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Set what holds for all quotas."""
-    given = dict(request.fields)
-    if "rate_limit_exempt_paths" in given:
-        given["rate_limit_exempt_paths"] = tuple(given["rate_limit_exempt_paths"])
-    await engine.parts.quotas.configure(msgspec.structs.replace(engine.parts.quotas.config(), **given))
+    await engine.parts.quotas.configure(updated(engine.parts.quotas.config(), request))
 
+
+_BY_ADDRESS = "requests are counted by client address; other groupings are a feature of Vault Enterprise."
+_GROUPING_FIELDS = {"group_by": Unsupported(_BY_ADDRESS, default="ip"), "secondary_rate": Unsupported(_BY_ADDRESS)}
 
 PATHS = (
     Path(
@@ -112,6 +115,7 @@ PATHS = (
             "enable_rate_limit_audit_logging": Bool("Audit requests that a rate limit refused."),
             "enable_rate_limit_response_headers": Bool("Show clients their limits in headers."),
             "rate_limit_exempt_paths": StringList("Paths that no rate limit counts."),
+            "absolute_rate_limit_exempt_paths": StringList("More exempt paths, relative to the root namespace."),
         },
         read=read_config,
         update=write_config,
@@ -130,7 +134,9 @@ PATHS = (
             "interval": Duration("Length of the window."),
             "block_interval": Duration("How long a client that went over is refused."),
             "inheritable": Bool("Holds for child namespaces too."),
+            **_GROUPING_FIELDS,
         },
+        answer=_GROUPING_FIELDS,
         read=read,
         update=write,
         delete=delete,

@@ -4,7 +4,7 @@ import base64
 from typing import TYPE_CHECKING
 
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
-from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Text
+from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Ignored, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -90,6 +90,8 @@ _QUERY = {
 _FIELDS = {
     "path": Text("Key of the entry."),
     "value": Text("Value of the entry.", secret=True, max_length=BASE64_LENGTH_MAX),
+    "compressed": Ignored("entries are never compressed."),
+    "compression_type": Ignored("entries are never compressed."),
     **_QUERY,
 }
 

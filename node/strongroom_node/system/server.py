@@ -11,7 +11,8 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import Answer, Response, plain
+from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.telemetry.log import LEVELS, level_named
 
 if TYPE_CHECKING:
@@ -48,6 +49,17 @@ async def set_level(engine: "SystemEngine", request: Request) -> None:
 async def reset_level(engine: "SystemEngine", request: Request) -> None:
     """Go back to the configured level."""
     engine.core.host.set_log_level("", request.get("name", ""))
+
+
+async def read_seal_backend_status(engine: "SystemEngine", _request: Request) -> Response:
+    """Report the result of this node's latest health check of its seal."""
+    keeper = engine.core.keeper
+    unreachable_seconds = keeper.seal_unreachable_seconds
+    health: dict[str, object] = {"healthy": not unreachable_seconds}
+    if unreachable_seconds:
+        health["unhealthy_since"] = format_micros(micros(engine.parts.now() - unreachable_seconds))
+    backend = {"name": keeper.custody.seal.kind, "configured": True, "disabled": False, **health}
+    return plain({**health, "backends": [backend], "fully_wrapped": True})
 
 
 async def host_info(_engine: "SystemEngine", _request: Request) -> Response:
@@ -110,5 +122,6 @@ PATHS = (
         help="Metrics of this node.",
     ),
     Path("in-flight-req", read=in_flight, where=Where.OWN, help="Requests under way on this node."),
+    Path("seal-backend-status", read=read_seal_backend_status, where=Where.OWN, help="Health of this node's seal."),
     Path("host-info", read=host_info, where=Where.OWN, help="Describe the machine of this node."),
 )

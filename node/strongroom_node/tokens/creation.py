@@ -15,9 +15,6 @@ from strongroom_node.tokens.policies import DEFAULT, NOT_ASSIGNABLE, ROOT, dedup
 from strongroom_node.tokens.roles import TokenRole
 from strongroom_node.tokens.ttl import Limits, Wish, grant, lesser
 
-POLICIES_MAX: Final = 10_000
-"""Of one token. Each is held against the patterns of a role and looked up, which takes 3 to 10 us."""
-
 _DISPLAY_NAME_CHARACTERS_MAX: Final = 4096
 _DISPLAY_NAME_REFUSED: Final = re.compile(r"[^a-zA-Z0-9-]")
 
@@ -73,8 +70,6 @@ def asked(request: Request) -> Asked:
     uses = given.get("num_uses", 0)
     if uses < 0:
         raise BadRequest("number of uses cannot be negative")
-    if len(given.get("policies", ())) > POLICIES_MAX:
-        raise BadRequest(f"a token has at most {POLICIES_MAX} policies")
     return Asked(
         id=given.get("id", ""),
         policies=tuple(given.get("policies", ())),

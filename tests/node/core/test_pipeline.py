@@ -61,7 +61,7 @@ async def test_refused_requests_use_up_a_limited_token(node):
     await node.refusal("read", "secret/data/x", token)
     await node.ask("read", "auth/token/lookup-self", token)
     refused = await node.refusal("read", "auth/token/lookup-self", token)
-    assert refused.messages == ("permission denied",)
+    assert "invalid token" in refused.messages[0]
 
 
 async def test_some_paths_want_a_valid_token_and_neither_a_policy_nor_a_use_of_it(node):

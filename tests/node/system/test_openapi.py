@@ -5,6 +5,7 @@ import re
 
 import msgspec
 import pytest
+from support.catalog import mount_everything
 from support.mounted import a_mount
 from support.node import running_node
 
@@ -105,3 +106,37 @@ def test_answers_say_what_they_hold_and_what_of_it_is_secret(documents):
     assert role["secret_id_ttl"]["type"] == "integer"
     assert documents[1]["paths"]["/auth/{approle_mount_path}/role/{role_name}"]["x-strongroom-setting"]
     assert "content" not in found["post", "/auth/{approle_mount_path}/role/{role_name}"]["responses"]["200"]
+
+
+async def test_every_default_has_the_type_of_its_schema():
+    async with running_node() as node:
+        await mount_everything(node)
+        document = msgspec.json.decode((await node.ask("read", "sys/internal/specs/openapi")).raw.body)
+    types = {
+        "string": {str},
+        "integer": {int},
+        "number": {int, float},
+        "boolean": {bool},
+        "array": {list},
+        "object": {dict},
+    }
+    schemas = [item for body in document["components"]["schemas"].values() for item in body["properties"].items()]
+    schemas += [
+        (parameter["name"], parameter["schema"])
+        for operation in operations(document).values()
+        for parameter in operation["parameters"]
+    ]
+    typed = [(name, schema) for name, schema in schemas if {"default", "type"} <= schema.keys()]
+    assert "wait" in dict(typed)
+    assert not [name for name, schema in typed if type(schema["default"]) not in types[schema["type"]]]
+
+
+def test_a_read_that_takes_the_fields_of_the_update_declares_them_as_query_parameters(documents):
+    authorize = operations(documents[0])["get", "/identity/oidc/provider/{name}/authorize"]
+    assert {"client_id", "redirect_uri", "state"} < {parameter["name"] for parameter in authorize["parameters"]}
+
+
+def test_a_patch_declares_its_body(documents):
+    content = operations(documents[0])["patch", "/secret/data/{path}"]["requestBody"]["content"]
+    body = content["application/merge-patch+json"]["schema"]["$ref"].rpartition("/")[2]
+    assert "data" in documents[0]["components"]["schemas"][body]["properties"]

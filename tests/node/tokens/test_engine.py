@@ -29,7 +29,7 @@ async def test_no_number_of_policies_holds_up_others(node):
     policies = [f"team-{number}" for number in range(100_000)]
     with pauses() as found:
         refused = await node.refusal("update", "auth/token/create/r", policies=policies)
-    assert refused.messages == ("a token has at most 10000 policies",)
+    assert refused.messages[0].endswith('"policies": value exceeds the limit of 10000 items')
     assert found.longest < 0.15
 
 

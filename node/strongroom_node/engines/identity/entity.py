@@ -17,7 +17,7 @@ from strongroom_node.engines.identity.engine import (
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, KeyValue, StringList, Text
+from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -169,6 +169,8 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 
 
 _FIELDS: Final[dict[str, Field]] = {
+    "external_id": Ignored("external identifiers are a feature of Vault Enterprise; use metadata."),
+    "scim_client_id": Ignored("SCIM is a feature of Vault Enterprise."),
     "name": Text("Name of the entity."),
     "metadata": KeyValue("Notes on the entity, for people and for policy templates."),
     "policies": StringList("Policies that every token of the entity gets at once."),
@@ -196,7 +198,7 @@ PATHS = (
     ),
     Path(
         "entity/name/{name+}",
-        fields={**_FIELDS, "name": IdentityName("Name of the entity.")},
+        fields={**_FIELDS, "name": IdentityName("Name of the entity."), "id": Ignored("the path names the entity.")},
         read=read_by_name,
         update=write_by_name,
         delete=delete_by_name,

@@ -13,7 +13,7 @@ from strongroom_node.engines.identity.engine import (
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import PAGE_FIELDS, Field, KeyValue, Text
+from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -122,6 +122,10 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 _FIELDS: Final[dict[str, Field]] = {
+    **dict.fromkeys(
+        ("external_id", "issuer"),
+        Ignored("external identifiers are a feature of Vault Enterprise; use custom_metadata."),
+    ),
     "id": Text("Id of the alias."),
     "name": Text("What the auth method calls the entity."),
     "mount_accessor": Text("Accessor of the auth method."),

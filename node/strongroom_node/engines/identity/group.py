@@ -18,7 +18,7 @@ from strongroom_node.engines.identity.engine import (
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import PAGE_FIELDS, Field, KeyValue, StringList, Text
+from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -239,6 +239,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 
 
 _FIELDS: Final[dict[str, Field]] = {
+    "scim_client_id": Ignored("SCIM is a feature of Vault Enterprise."),
     "name": Text("Name of the group."),
     "type": Text("internal or external; cannot be changed."),
     "metadata": KeyValue("Notes on the group, for people and for policy templates."),
@@ -264,7 +265,7 @@ PATHS = (
     ),
     Path(
         "group/name/{name+}",
-        fields={**_FIELDS, "name": IdentityName("Name of the group.")},
+        fields={**_FIELDS, "name": IdentityName("Name of the group."), "id": Ignored("the path names the group.")},
         read=read_by_name,
         update=write_by_name,
         delete=delete_by_name,

@@ -67,6 +67,7 @@ sys/plugins/catalog/{} get=plugins-catalog-list-plugins-with-type
 sys/plugins/catalog/{}/{} delete=plugins-catalog-remove-plugin-with-type
   get=plugins-catalog-read-plugin-configuration-with-type post=plugins-catalog-register-plugin-with-type
 sys/plugins/reload/backend post=plugins-reload-backends
+sys/plugins/reload/{}/{} post=reload-plugins
 sys/policies/acl get=policies-list-acl-policies
 sys/policies/acl/{} delete=policies-delete-acl-policy get=policies-read-acl-policy post=policies-write-acl-policy
 sys/policies/password get=policies-list-password-policies

@@ -25,3 +25,8 @@ def load(name: str) -> Plugin:
         raise BadRequest(f"error creating database object: plugin not found in the catalog: {name} (there are {known})")
     plugin: Plugin = import_module(f"strongroom_node.engines.database.plugins.{module}").PLUGIN
     return plugin
+
+
+def list_names() -> list[str]:
+    """List the plugins in alphabetical order."""
+    return sorted(_MODULES)

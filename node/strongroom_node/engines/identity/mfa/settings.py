@@ -8,7 +8,7 @@ from strongroom_node.identity.mfa.records import DuoSettings, OktaSettings, Ping
 from strongroom_node.policy.template import TemplateInvalid, check_template
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_base64url
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
 from strongroom_node.sdk.qr import PIXELS_MAX
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.totp import ALGORITHMS, SECRET_BYTES_MAX
@@ -158,6 +158,7 @@ FIELDS: Final[dict[str, dict[str, Field]]] = {
         "digits": Int("Digits of a passcode: 6 or 8.", default=6),
         "skew": Int("Passcodes before and after the present one that count: 0 or 1.", default=1),
         "max_validation_attempts": Int("Wrong passcodes before the caller has to wait.", default=_TRIES),
+        "enable_self_enrollment": Ignored("self-enrollment is a feature of Vault Enterprise; use admin-generate."),
     },
     "duo": {
         **_NAME,

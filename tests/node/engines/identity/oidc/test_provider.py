@@ -76,7 +76,7 @@ async def test_codes_and_access_tokens_are_not_each_other(shop):
     assert (await shop.claims(shop.house.ann))[0] == 401, "a token of ours is no access token"
     assert (await shop.claims(access, "default"))[0] == 401
     refused = await shop.house.node.refusal("read", "identity/oidc/token/r", access)
-    assert refused.messages == ("permission denied",), "nor is an access token one of ours"
+    assert "invalid token" in refused.messages[0], "nor is an access token one of ours"
 
 
 async def test_an_access_token_ends_with_all_that_it_stands_for(shop):

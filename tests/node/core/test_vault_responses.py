@@ -1,0 +1,65 @@
+"""Parts of responses that clients of Vault 1.16 and later read."""
+
+import msgspec
+import pytest
+from support.node import running_node
+
+from strongroom_node.sdk.envelope import envelope
+from strongroom_node.sdk.errors import BadRequest, TooManyRequests
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as node:
+        yield node
+
+
+async def test_a_client_can_tell_an_invalid_token_from_a_missing_permission(node):
+    token = await node.token("default")
+    assert "invalid token" not in (await node.refusal("read", "sys/mounts", token)).messages[0]
+    assert (await node.refusal("read", "sys/mounts", "")).messages == ("permission denied",)
+    await node.ask("update", "auth/token/revoke", token=token)
+    error = await node.refusal("read", "sys/mounts", token)
+    assert error.messages == ("2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n",)
+
+
+@pytest.mark.parametrize(("path", "mount_type"), [("secret/config", "kv"), ("sys/mounts", "system")])
+async def test_the_envelope_names_the_mount_type(node, path, mount_type):
+    assert envelope("id", await node.ask("read", path))["mount_type"] == mount_type
+
+
+async def test_the_token_mount_has_an_auth_accessor(node):
+    assert (await node.ask("read", "sys/auth/token")).data["accessor"].startswith("auth_token_")
+
+
+async def test_health_has_the_newer_fields(node):
+    assert {"enterprise": False, "echo_duration_ms": 0, "clock_skew_ms": 0}.items() < node.core.health().items()
+
+
+async def test_the_seal_backend_status_follows_the_health_check(node, monkeypatch):
+    async def read():
+        return msgspec.json.decode((await node.ask("read", "sys/seal-backend-status")).raw.body)
+
+    status = await read()
+    assert (status["healthy"], status["backends"][0]["name"]) == (True, "shamir")
+    monkeypatch.setattr(type(node.core.keeper), "seal_unreachable_seconds", 20.0)
+    status = await read()
+    assert (status["healthy"], status["backends"][0]["healthy"]) == (False, False)
+    assert status["unhealthy_since"] == "2023-11-14T22:13:00Z"
+
+
+async def test_a_policy_may_name_event_types(node):
+    rule = 'path "secret/*" { capabilities = ["read", "subscribe"]\n subscribe_event_types = ["*"] }'
+    await node.policy("events", rule)
+    assert await node.ask("read", "secret/config", await node.token("events"))
+
+
+async def test_absolute_exempt_paths_are_not_rate_limited_and_other_groupings_are_rejected(node):
+    await node.ask("update", "sys/quotas/config", absolute_rate_limit_exempt_paths=["secret/config"])
+    error = await node.refusal("update", "sys/quotas/rate-limit/a", rate=1, group_by="none")
+    assert isinstance(error, BadRequest)
+    await node.ask("update", "sys/quotas/rate-limit/a", rate=1, interval="1h", path="secret/", group_by="ip")
+    for _ in range(3):
+        await node.ask("read", "secret/config")
+    await node.ask("update", "secret/data/a", data={"a": "1"})
+    assert isinstance(await node.refusal("read", "secret/data/a"), TooManyRequests)
