@@ -1,6 +1,10 @@
-import pytest
+from fnmatch import fnmatchcase
 
-from strongroom_node.sdk.globs import matches_any
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongroom_node.sdk.globs import GlobIndex, matches_any
 
 
 @pytest.mark.parametrize(
@@ -25,3 +29,10 @@ def test_only_the_star_is_special(name, glob, matches):
 
 def test_many_stars_cost_little():
     assert not matches_any("a" * 200, ["*a" * 60 + "b"])
+
+
+@given(st.text("ab", max_size=6), st.lists(st.text("ab*", max_size=6), max_size=4))
+def test_matching_and_the_index_agree_with_fnmatch(name, globs):
+    matching = {glob for glob in globs if fnmatchcase(name, glob)}
+    assert matches_any(name, globs) is bool(matching)
+    assert GlobIndex(globs).find(name) in (matching or {None})
