@@ -100,6 +100,10 @@ class System:
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
         return fill_text(text, IdentityContext(entity_id, entity_id) if entity_id else None, refused)
 
+    async def is_allowed_at(self, request: Request, relative: str) -> bool:
+        """There are no policies here: every caller is like the root token."""
+        return True
+
     def intend(self, request: Request, secret: Secret, **how: Any) -> "MadeHere":
         """As the node does for a caller who may hold leases."""
         return MadeHere(self.view, request, secret)

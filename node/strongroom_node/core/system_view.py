@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from strongroom_node.core.blocking import Blocking
 from strongroom_node.core.connections import Connections
 from strongroom_node.core.mounts import MountTable
+from strongroom_node.core.rights import Rights
 from strongroom_node.expiration.intents import Intents
 from strongroom_node.expiration.lease import Making
 from strongroom_node.expiration.tasks import Tasks, task_key
@@ -77,6 +78,17 @@ class MountSystemView:
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
         """A text with its identity templates filled in."""
         return fill_text(text, self._services.identity.template_context(entity_id) if entity_id else None, refused)
+
+    async def is_allowed_at(self, request: Request, relative: str) -> bool:
+        """Return whether the caller's policies would allow the same request on another path of this mount."""
+        if request.auth is None or request.declaration is None:
+            return False
+        acl = await Rights(self._services.policies, self._services.identity).read(
+            request.auth, request.identity_policies
+        )
+        path, wrap_ttl = self._mount.path + relative, request.wrap_ttl
+        decision = acl.check(request.operation, path, request.data, wrap_ttl, wrap_ttl > 0, request.declaration.fields)
+        return decision.allowed and (decision.sudo or not request.declaration.sudo)
 
     def intend(
         self,

@@ -43,6 +43,12 @@ class SystemView(Protocol):
         None if one has no value, or one with a `refused` character: callers may choose their names.
         """
 
+    async def is_allowed_at(self, request: Request, relative: str) -> bool:
+        """Return whether the caller's policies would allow the same request on another path of this mount.
+
+        Use this where a field of the body selects something that policies restrict through a path.
+        """
+
     def intend(
         self,
         request: Request,
