@@ -21,6 +21,7 @@ from support.mounted import Clock, Mounted, a_mount
 from benchmarks import results
 from strongroom_cluster.store import open_store
 from strongroom_node.engines.pki import ENGINE, records, tidy
+from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.engine import CERTIFICATES
 from strongroom_node.engines.pki.inventory import index_keys, names_of
 from strongroom_node.engines.pki.lists import entry
@@ -61,7 +62,7 @@ async def add(pki: Mounted, count: int, ttl: str, *, revoked: bool = False) -> N
     made = await pki.body("update", "issue/r", {"common_name": "a.example.com", "ttl": ttl})
     known = x509.load_pem_x509_certificate(made["certificate"].encode())
     der, number = der_of(known), known.serial_number.to_bytes(20)
-    at, ends, names = der.index(number), int(known.not_valid_after_utc.timestamp()), tuple(names_of(known))
+    at, ends, names = der.index(number), int(known.not_valid_after_utc.timestamp()), tuple(names_of(Certificate(der)))
     (authority,) = authorities(pki.engine)
     for _ in range(count // BATCH):
         with pki.view.transaction() as tx:

@@ -1,46 +1,52 @@
-"""What callers ask for, in a request or in a CSR, brought into the one form that `decide` takes."""
+"""Convert a request and its CSR into the one form that `decide` takes."""
 
+from collections.abc import Mapping
+from ipaddress import ip_address
 from typing import Any, Final
 
 import msgspec
-from cryptography import x509
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat import asn1
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import ExtensionOID, NameOID, SignatureAlgorithmOID
+from cryptography.x509.oid import NameOID
 
 from strongroom_node.engines.pki import der
-from strongroom_node.engines.pki.constraints import Asked
-from strongroom_node.engines.pki.contents import CSR
+from strongroom_node.engines.pki.constraints import ASKED_CHARACTERS_MAX, NAMES_MAX, Asked
+from strongroom_node.engines.pki.csr import CSR, CSR_BYTES_MAX
 from strongroom_node.engines.pki.engine import PKIEngine
-from strongroom_node.engines.pki.keypair import HASHES, kind_of, public_as_written
+from strongroom_node.engines.pki.extensions import DNS, EMAIL, IP, OTHER_NAME, URI
 from strongroom_node.engines.pki.lifetimes import Wish
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.together import Steps
-from strongroom_node.sdk.certificates import UNREADABLE, pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
-from strongroom_node.sdk.keys import load_subject_key
 from strongroom_node.sdk.request import Request
 
-CSR_BYTES_MAX: Final = 64 << 10
-_PEM_CHARACTERS_MIN: Final = 75
-"""Vault's bound: first and last line of PEM alone have 54."""
 _GLOB: Final = "*"
-_ECDSA: Final = {
-    SignatureAlgorithmOID.ECDSA_WITH_SHA256: ec.ECDSA(HASHES[256]),
-    SignatureAlgorithmOID.ECDSA_WITH_SHA384: ec.ECDSA(HASHES[384]),
-    SignatureAlgorithmOID.ECDSA_WITH_SHA512: ec.ECDSA(HASHES[512]),
+_UNSUPPORTED_TYPES: Final = {
+    OTHER_NAME: "otherName (not UTF-8)",
+    0xA3: "x400Address",
+    0xA4: "directoryName",
+    0xA5: "ediPartyName",
+    0x88: "registeredID",
 }
+_TEXT_LIMIT: Final[dict[str, Any]] = {"max_length": ASKED_CHARACTERS_MAX}
+_LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * ASKED_CHARACTERS_MAX, "max_items": 10 * NAMES_MAX}
+"""Above what `decide` allows, to leave room for JSON syntax, duplicates and empty items."""
 
+
+class _NameList(Text):
+    """Names with commas between them, which Vault declares as one string."""
+
+    __slots__ = ()
+    is_comma_separated = True
+
+
+CSR_FIELD: Final = Text("The CSR in PEM.", required=True, max_length=CSR_BYTES_MAX)
 FIELDS: Final[dict[str, Field]] = {
-    "common_name": Text("Common name of the subject, and one of the alternative names if it is a host or an address."),
-    "alt_names": Text("Further host names and email addresses, with commas."),
-    "ip_sans": StringList("IP addresses."),
-    "uri_sans": StringList("URIs."),
-    "other_sans": StringList("Other names, as <oid>;UTF8:<value>."),
-    "serial_number": Text("Serial number in the subject, as of a device; not that of the certificate."),
-    "user_ids": StringList("User ids in the subject."),
+    "common_name": Text("Common name of the subject; also a SAN if it is a host or an address.", **_TEXT_LIMIT),
+    "alt_names": _NameList("Further host names and email addresses, with commas.", **_LIST_LIMITS),
+    "ip_sans": StringList("IP addresses.", **_LIST_LIMITS),
+    "uri_sans": StringList("URIs.", **_LIST_LIMITS),
+    "other_sans": StringList("Other names, as <oid>;UTF8:<value>.", **_LIST_LIMITS),
+    "serial_number": Text("Serial number in the subject, as of a device; not that of the certificate.", **_TEXT_LIMIT),
+    "user_ids": StringList("User ids in the subject.", **_LIST_LIMITS),
     "exclude_cn_from_sans": Bool("Whether the common name stands in the subject only."),
     "ttl": Duration("How long the certificate lasts; the role's time if not given."),
     "not_before": Text("When it begins, as 2030-01-31T00:00:00Z."),
@@ -48,140 +54,80 @@ FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def pem_text(request: Request, field: str, what: str) -> str:
-    """A field that has PEM. Raises BadRequest for what is too short for it, such as the path of a file."""
-    text = str(request.get(field, ""))
-    if len(text) < _PEM_CHARACTERS_MIN:
-        raise BadRequest(
-            f"provided {what} was too short; perhaps a path was passed to the API rather than the contents of a PEM "
-            "file"
-        )
-    return text
-
-
-def read_csr(text: str) -> Steps[CSR]:
-    """A CSR whose sender has the key. Raises BadRequest."""
-    data = _csr_der(text)
-    try:
-        csr = x509.load_der_x509_csr(data)
-        signed = der.part(data, 0)  # the library would write it anew
-        written = der.part(signed, 2)
-        yield
-        public: Any = load_subject_key(csr)
-        kind = kind_of(public)
-        yield
-        made = CSR(csr.subject, csr.extensions, kind, public_as_written(public, kind, written))
-        yield
-        is_signed = _is_signed(csr, public if kind.type == "ec" else None, signed)
-    except KeyError as error:
-        raise BadRequest(f"certificate request could not be parsed: unknown TLS feature {error}") from None
-    except UNREADABLE as error:
-        raise BadRequest(f"certificate request could not be parsed: {str(error)[:200]}") from None
-    if not is_signed:
-        raise BadRequest("request signature invalid")
-    return made
-
-
-def _csr_der(text: str) -> bytes:
-    if not text:
-        raise BadRequest('"csr" is empty')
-    if len(text) > CSR_BYTES_MAX:
-        raise BadRequest(f"the csr is larger than {CSR_BYTES_MAX} bytes")
-    try:
-        return pem_blocks(text)[0].der
-    except (ValueError, IndexError):
-        raise BadRequest("csr contains no data") from None
-
-
-def _is_signed(csr: x509.CertificateSigningRequest, elliptic: ec.EllipticCurvePublicKey | None, signed: bytes) -> bool:
-    """Whether the sender has the key. The library would read an elliptic one again, for a fifth of the whole price."""
-    way = _ECDSA.get(csr.signature_algorithm_oid)
-    if way is None or elliptic is None:
-        return csr.is_signature_valid
-    try:
-        elliptic.verify(csr.signature, signed, way)
-    except InvalidSignature:
-        return False
-    return True
-
-
-def asked_for(request: Request, role: Role, csr: CSR | None = None, *, is_verbatim: bool = False) -> Asked:
-    """What a request asks for; `is_verbatim` if the CSR's subject is taken over. Raises BadRequest."""
-    given = request.fields  # none of these has a default
-    common_name, serial_number = given.get("common_name") or "", given.get("serial_number") or ""
-    user_ids = given.get("user_ids") or ()
+def collect_names(request: Request, role: Role, csr: CSR | None = None, *, is_verbatim: bool = False) -> Asked:
+    """Collect the names and times of a request; `is_verbatim` if the CSR's subject is copied. Raises BadRequest."""
+    fields = request.fields  # none of these has a default
+    common_name, serial_number = fields.get("common_name") or "", fields.get("serial_number") or ""
+    user_ids = fields.get("user_ids") or ()
     if csr is not None:
-        written = _subject_of(csr)
-        if role.use_csr_common_name and NameOID.COMMON_NAME in written:
-            common_name = written[NameOID.COMMON_NAME][-1] or common_name
-        if not serial_number and NameOID.SERIAL_NUMBER in written:
-            serial_number = written[NameOID.SERIAL_NUMBER][-1]
-        user_ids = user_ids or written.get(NameOID.USER_ID, ())
-    names = alternative_names(csr) if csr is not None and role.use_csr_sans else _given_names(given)
+        if role.use_csr_common_name:
+            common_name = csr.subject.get(NameOID.COMMON_NAME) or common_name
+        if role.serial_number_source != "json":
+            serial_number = serial_number or csr.subject.get(NameOID.SERIAL_NUMBER)
+        user_ids = user_ids or csr.subject.get_all(NameOID.USER_ID)
+    names = alternative_names(csr) if csr is not None and role.use_csr_sans else _parse_name_fields(fields)
     return Asked(
         common_name=common_name,
         serial_number=serial_number,
         names=names.names,
-        others=(*(given.get("other_sans") or ()), *names.others),
+        others=(*(fields.get("other_sans") or ()), *names.others),
         addresses=names.addresses,
         uris=names.uris,
         user_ids=tuple(user_ids),
-        times=Wish(int(given.get("ttl") or 0), given.get("not_before") or "", given.get("not_after") or ""),
+        times=Wish(int(fields.get("ttl") or 0), fields.get("not_before") or "", fields.get("not_after") or ""),
         key=None if csr is None else csr.kind,
-        exclude_common_name=bool(given.get("exclude_cn_from_sans")),
+        exclude_common_name=is_verbatim or bool(fields.get("exclude_cn_from_sans")),
         source=names.source,
         keeps_subject=is_verbatim,
+        unsupported=names.unsupported,
     )
 
 
-def _given_names(given: dict[str, Any]) -> Asked:
-    """The alternative names of a request that those of a CSR may take the place of."""
-    names = filter(None, map(str.strip, (given.get("alt_names") or "").split(",")))
-    addresses, uris = given.get("ip_sans") or (), given.get("uri_sans") or ()
+def _parse_name_fields(fields: Mapping[str, Any]) -> Asked:
+    names = filter(None, map(str.strip, (fields.get("alt_names") or "").split(",")))
+    addresses, uris = fields.get("ip_sans") or (), fields.get("uri_sans") or ()
     return Asked(names=tuple(dict.fromkeys(names)), addresses=tuple(addresses), uris=tuple(uris))
 
 
-def _subject_of(csr: CSR) -> dict[x509.ObjectIdentifier, list[str]]:
-    """What the subject says, by kind. Of several, Go reads the last."""
-    found: dict[x509.ObjectIdentifier, list[str]] = {}
-    for each in csr.subject:
-        found.setdefault(each.oid, []).append(str(each.value))
-    return found
-
-
 def alternative_names(csr: CSR) -> Asked:
-    """The alternative names of a CSR. Raises BadRequest for a kind that nothing here looks at."""
-    names: list[str] = []
-    emails, addresses, uris, others = [], [], [], []
-    for extension in csr.extensions:
-        for each in extension.value if extension.oid == ExtensionOID.SUBJECT_ALTERNATIVE_NAME else ():
-            if type(each) is x509.DNSName:
-                names.append(each.value)
-            elif type(each) is x509.RFC822Name:
-                emails.append(each.value)
-            elif type(each) is x509.IPAddress:
-                addresses.append(str(each.value))
-            elif type(each) is x509.UniformResourceIdentifier:
-                uris.append(each.value)
-            elif type(each) is x509.OtherName:
-                others.append(_read_other_name(each))
-            else:
-                raise BadRequest(f"the CSR has an alternative name of a kind that is not issued: {type(each).__name__}")
+    """Return the SANs of a CSR by type. Raises BadRequest if there are too many, or one is empty or malformed."""
+    if len(csr.alternative_names) > NAMES_MAX:
+        raise BadRequest(f"a certificate has at most {NAMES_MAX} names")
+    names, addresses, uris, others, unsupported = [], [], [], [], []
+    for tag, content in csr.alternative_names:
+        if tag in {DNS, EMAIL}:
+            name = content.decode()
+            if not name or ("@" in name) != (tag == EMAIL):
+                kind = "email address" if tag == EMAIL else "DNS name"
+                raise BadRequest(f'the CSR has the SAN "{name[:200]}", which is not a valid {kind}')
+            names.append(name)
+        elif tag == IP:
+            addresses.append(str(ip_address(content)))
+        elif tag == URI:
+            uris.append(content.decode())
+        elif tag == OTHER_NAME and (text := _decode_other_name(content)):
+            others.append(text)
+        else:
+            unsupported.append(_UNSUPPORTED_TYPES.get(tag, "unknown"))
     return Asked(
-        names=(*names, *emails), addresses=tuple(addresses), uris=tuple(uris), others=tuple(others), source="CSR"
+        names=tuple(names),
+        addresses=tuple(addresses),
+        uris=tuple(uris),
+        others=tuple(others),
+        unsupported=tuple(dict.fromkeys(unsupported)),
+        source="CSR",
     )
 
 
-def _read_other_name(name: x509.OtherName) -> str:
-    """Such a name as requests write it. Raises BadRequest for what is no text."""
+def _decode_other_name(content: bytes) -> str:
+    """Return an otherName in the syntax of `other_sans`, or "" if its value is not a UTF8String. Raises BadRequest."""
     try:
-        element = asn1.decode_der(asn1.TLV, name.value)
-        text = bytes(element.data).decode() if element.tag_bytes[0] == 0x0C else ""  # UTF8String
+        oid, wrapper = der.split(content, "otherName", 2)
+        (value,) = der.split(wrapper.content, "otherName", 1)
+        prefix = f"{der.decode_oid(oid).dotted_string};UTF8:"
+        return prefix + value.content.decode() if value.tag == der.UTF8_STRING else ""
     except ValueError:
-        text = ""
-    if not text:
-        raise BadRequest("could not parse requested other SAN: only texts in UTF-8 are supported")
-    return f"{name.type_id.dotted_string};UTF8:{text}"
+        raise BadRequest("could not parse requested other SAN: the CSR has a malformed otherName") from None
 
 
 def filled_role(engine: PKIEngine, request: Request, role: Role) -> Role:
@@ -200,6 +146,9 @@ def filled_role(engine: PKIEngine, request: Request, role: Role) -> Role:
         ("allowed_uri_sans", role.allowed_uri_sans_template),
     ):
         if is_templated:
-            texts = (engine.system.fill_template(text, entity, refused) for text in getattr(role, field))
+            texts = (
+                engine.system.fill_template(text, entity, refused) if "{{" in text or "}}" in text else text
+                for text in getattr(role, field)
+            )
             changes[field] = tuple(text for text in texts if text)
     return msgspec.structs.replace(role, **changes)

@@ -3,16 +3,20 @@
 import msgspec
 
 from strongroom_node.engines.pki.addresses import addresses_of
-from strongroom_node.engines.pki.constraints import Allowed
-from strongroom_node.engines.pki.contents import CSR, leaf_contents
+from strongroom_node.engines.pki.certificate import Certificate
+from strongroom_node.engines.pki.constraints import Allowed, Asked, decide, is_expensive
+from strongroom_node.engines.pki.contents import leaf_contents
+from strongroom_node.engines.pki.csr import CSR
 from strongroom_node.engines.pki.engine import ISSUING, OpenIssuer, PKIEngine, open_issuer
 from strongroom_node.engines.pki.inventory import entries_of, found_by, names_of, put_certificate
+from strongroom_node.engines.pki.lifetimes import Limits, Refusal
 from strongroom_node.engines.pki.records import Addresses, Role
 from strongroom_node.engines.pki.serials import new_serial
-from strongroom_node.engines.pki.signing import Issued, Signer, SigningWay, read_back
+from strongroom_node.engines.pki.signing import Issued, Signer, SigningWay
 from strongroom_node.engines.pki.together import Steps
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.intents import Write
+from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction
 
 
@@ -35,6 +39,33 @@ def issuing_by(engine: PKIEngine, reference: str) -> Issuing:
     return Issuing(name, issuer, signer, engine.way(issuer), addresses, engine.now())
 
 
+async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "default") -> Issuing:
+    """Return the issuer that a request names in its path or body, else `fallback`. Raises RequestError.
+
+    Policies restrict issuers through the path `issuer/<ref>/...`. Vault also takes `issuer_ref` from the body of the
+    paths without that prefix, which would bypass such a policy, so the caller must be allowed on the prefixed path too.
+    """
+    reference = request.get("issuer_ref", "")
+    if request.relative.startswith("issuer/"):
+        return issuing_by(engine, reference)
+    if reference in {"", "default"}:
+        return issuing_by(engine, fallback)
+    if engine.find_issuer(reference) != engine.issuers().find(fallback):
+        path = f"issuer/{reference}/{request.relative.removeprefix('root/')}"
+        if not await engine.system.is_allowed_at(request, path):
+            raise PermissionDenied(f"permission denied: issuer_ref in the body needs a policy that allows {path}")
+    return issuing_by(engine, reference)
+
+
+async def evaluate_role(
+    engine: PKIEngine, role: Role, asked: Asked, display_name: str, limits: Limits, now: int
+) -> Allowed | tuple[Refusal, ...]:
+    """Call `decide`, in a thread if there are many names or patterns to compare."""
+    if is_expensive(role, asked):
+        return await engine.system.run_blocking(decide, role, asked, display_name, limits, now)
+    return decide(role, asked, display_name, limits, now)
+
+
 def certify(
     by: Issuing, role: Role, allowed: Allowed, key: bytes, names: tuple[str, str], verbatim: CSR | None = None
 ) -> Steps[tuple[Issued, Write | None]]:
@@ -49,10 +80,9 @@ def certify(
     yield
     way = SigningWay(role.signature_bits, role.use_pss)
     made = yield from by.signer.certificate(contents, new_serial(by.now), key, way)
-    checked = None if verbatim is None else read_back(made)
     if role.no_store:
         return made, None
-    found = found_by(allowed.hosts, allowed.addresses) if checked is None else names_of(checked)
+    found = found_by(allowed.hosts, allowed.addresses) if verbatim is None else names_of(Certificate(made.der))
     entries = entries_of(made, by.name, found, *names)
 
     def store(tx: Transaction) -> None:

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Final
 
-from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from strongroom_node.engines.pki.certificate import Certificate
+from strongroom_node.engines.pki.subjects import DistinguishedName
 
 CHAIN_LENGTH_MAX: Final = 16
 """Longer chains are taken by no verifier that we know of."""
@@ -13,19 +13,8 @@ Verified = dict[tuple[str, str], bool]
 """Results of signature checks, by the ids of the child and of the possible parent."""
 
 
-def is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
-    """True if the key of `issuer` signed the certificate."""
-    if certificate.issuer != issuer.subject:
-        return False
-    try:
-        certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
-        return False
-    return True
-
-
 def find_chains(
-    issuers: Mapping[str, x509.Certificate],
+    issuers: Mapping[str, Certificate],
     previous: Mapping[str, tuple[str, ...]] | None = None,
     verified: Verified | None = None,
 ) -> dict[str, tuple[str, ...]]:
@@ -41,10 +30,10 @@ def find_chains(
 
     def verify(child: str, parent: str) -> bool:
         if (child, parent) not in results:
-            results[child, parent] = is_signed_by(issuers[child], issuers[parent])
+            results[child, parent] = issuers[child].is_signed_by(issuers[parent])
         return results[child, parent]
 
-    by_subject: dict[x509.Name, list[str]] = {}
+    by_subject: dict[DistinguishedName, list[str]] = {}
     for name in sorted(issuers, key=lambda name: _rank(issuers[name]))[::-1]:
         by_subject.setdefault(issuers[name].subject, []).append(name)
     parents: dict[str, str | None] = {}
@@ -59,7 +48,7 @@ def find_chains(
     return {name: _climb(name, parents) for name in issuers}
 
 
-def _rank(certificate: x509.Certificate) -> tuple[bool, float]:
+def _rank(certificate: Certificate) -> tuple[bool, float]:
     return certificate.subject == certificate.issuer, certificate.not_valid_after_utc.timestamp()
 
 

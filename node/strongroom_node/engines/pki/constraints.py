@@ -3,17 +3,21 @@
 Everything that issues asks `decide`. It finds all refusals, in the order in which Vault looks for them.
 """
 
-import re
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 from typing import Final
 
 import msgspec
 
 from strongroom_node.engines.pki.lifetimes import Lifetime, Limits, Refusal, Refused, Wish, lifetime, shown_moment
 from strongroom_node.engines.pki.names import (
+    HOST_CHARACTERS_MAX,
     NameInvalid,
     Written,
     is_host,
+    is_mailbox,
+    is_unusual_host,
+    is_uri,
     is_wild_label,
     read_address,
     read_name,
@@ -22,22 +26,25 @@ from strongroom_node.engines.pki.names import (
 )
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.cidr import address_in
-from strongroom_node.sdk.globs import matches_any
+from strongroom_node.sdk.globs import GlobIndex, matches_any
 
 NAMES_MAX: Final = 100
 """Names of one certificate; each is an entry of the inventory."""
 
 URI_BYTES_MAX: Final = 2048
-COMMON_NAME_BYTES_MAX: Final = 64
-"""RFC 5280, appendix A.1, ub-common-name; the library counts the bytes of UTF-8."""
+COMMON_NAME_CHARACTERS_MAX: Final = 64
+"""RFC 5280, appendix A.1, ub-common-name."""
 
 ASKED_CHARACTERS_MAX: Final = 64 << 10
 """Of all that a request names together: as much as a CSR may have. Each name is compared with each of the role's."""
 
 RSA_BITS_MIN: Final = 2048
 
-_URI: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:[!-~]*")
-"""An absolute one, as RFC 5280, section 4.2.1.6, wants it."""
+_INLINE_COMPARISONS_MAX: Final = 500
+"""Comparisons of a name with a pattern that take about a millisecond at worst."""
+_INLINE_IDNA_CHARACTERS_MAX: Final = 128
+"""Characters whose conversion to Punycode takes about a millisecond."""
+_INDEXES_MAX: Final = 128
 
 _LOCAL: Final = ("localhost", "localdomain")
 _BELOW_LOCAL: Final = tuple(f".{domain}" for domain in _LOCAL)
@@ -51,7 +58,8 @@ _NO_COMMON_NAME: Final = Refusal(
     'unless "require_cn" is set to false',
     "require_cn: there is no common name",
 )
-_TOO_LONG: Final = f"the common name has more than {COMMON_NAME_BYTES_MAX} bytes"
+_TOO_LONG: Final = f"the common name has more than {COMMON_NAME_CHARACTERS_MAX} characters"
+_NO_MAILBOX: Final = "an email address is a mailbox in ASCII, such as ann@example.com (RFC 5280, section 4.2.1.6)"
 _NO_WISH: Final = Wish()
 _NO_TIME: Final = Lifetime(0, 1)
 
@@ -81,6 +89,8 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
     source: str = "the API"
     keeps_subject: bool = False
     """Whether the subject is the CSR's as it stands, so that none is written."""
+    unsupported: tuple[str, ...] = ()
+    """Types of the CSR's SANs that a role cannot validate, and that are therefore not issued."""
 
 
 class Allowed(msgspec.Struct, frozen=True, kw_only=True):
@@ -105,7 +115,6 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
     """
     if _is_too_much(asked):
         return (_TOO_MANY,)
-    wanted, warnings, malformed = _sorted_names(asked)
     judged: dict[str, str] = {}
 
     def rule_against(name: str) -> str:
@@ -113,6 +122,7 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
             judged[name] = name_refusal(role, name, display_name)
         return judged[name]
 
+    wanted, warnings, malformed = _classify_names(role, asked, rule_against)
     # Most certificates have a common name and hosts alone, so only the rules of what is asked for are looked at.
     refusals = [] if asked.key is None else list(_key(role, asked.key))
     if not asked.common_name and role.require_cn:
@@ -124,7 +134,7 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
         refusals += _serial_number(role, asked.serial_number)
     refusals += _names("subject alternate name", wanted.hosts, rule_against)
     if wanted.emails or asked.others or wanted.addresses or asked.uris:
-        refusals += _names("email address", wanted.emails, rule_against)
+        refusals += _names("email address", wanted.emails, lambda name: rule_against(name) or _check_mailbox(name))
         refusals += _others(role, asked.others)
         refusals += _addresses(role, wanted.addresses, asked.source)
         refusals += _uris(role, asked)
@@ -141,6 +151,23 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
     return msgspec.structs.replace(wanted, others=others, lifetime=times, warnings=(*times.warnings, *warnings))
 
 
+def is_expensive(role: Role, asked: Asked) -> bool:
+    """Return whether `decide` may take more than a few milliseconds, and so belongs in a thread."""
+    names = (asked.common_name, *asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
+    text = "".join(names)
+    patterns = (
+        len(role.allowed_domains)
+        + len(role.allowed_uri_sans)
+        + len(role.allowed_other_sans)
+        + len(role.allowed_ip_sans_cidr)
+        + len(role.allowed_user_ids)
+        + len(role.allowed_serial_numbers)
+    )
+    if (len(names) + len(text) // 64) * (patterns + 1) > _INLINE_COMPARISONS_MAX:
+        return True
+    return len(text) > _INLINE_IDNA_CHARACTERS_MAX and not text.isascii()
+
+
 def _is_too_much(asked: Asked) -> bool:
     """True for what no certificate can have, and what would take long to compare."""
     names = (*asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
@@ -148,47 +175,84 @@ def _is_too_much(asked: Asked) -> bool:
     return len(names) > NAMES_MAX or characters > ASKED_CHARACTERS_MAX
 
 
-def _sorted_names(asked: Asked) -> tuple[Allowed, list[str], list[Refusal]]:
-    """The names by their kind, the common name among them; what is said of them, and which of them can be none."""
-    warnings, refusals = [], []
-    hosts, emails, addresses = [], [], [written_address(text) or text for text in asked.addresses]
+def _classify_names(
+    role: Role, asked: Asked, rule_against: Callable[[str], str]
+) -> tuple[Allowed, list[str], list[Refusal]]:
+    """Sort the requested names, the common name included, by SAN type. Also return warnings and syntax errors."""
+    warnings: list[str] = []
+    refusals: list[Refusal] = []
+    hosts, emails, addresses = set(), set(), [written_address(text) or text for text in asked.addresses]
     common = [(asked.common_name, True)] if asked.common_name and not asked.exclude_common_name else []
-    others = [(name, False) for name in asked.names]
-    for name, is_common in [*others, *common] if asked.source == "CSR" else [*common, *others]:
+    for name, is_common in [*common, *((name, False) for name in asked.names)]:
         if "@" in name:
-            emails.append(name)
+            if not is_common or is_mailbox(name) or role.cn_validations != ("disabled",):
+                emails.add(name)
         elif is_common and (address := written_address(name)):
             addresses.append(address)
-        elif is_common and " " in name:
-            continue  # a person or a thing
         elif not is_common and asked.source == "CSR":
-            hosts.append(name)  # judged as it is: a CSR is not corrected
+            hosts.add(name)  # a CSR's names are validated as they are, never converted
         else:
             try:
-                converted = to_ascii(name)
-            except NameInvalid as error:
-                refusals.append(
-                    Refusal(str(error), "a host name has labels of 1 to 63 characters, and no dot at its end")
-                )
-                continue
-            if is_host(converted):
-                hosts.append(converted)
-            elif not is_common:
-                warnings.append(f"{name} is no host name, and left out")
+                hosts.add(_convert_common_name(role, name, rule_against) if is_common else _convert_host(role, name))
+            except Refused as refused:
+                refusals.append(refused.refusal)
     common_name = asked.common_name
-    if len(common_name.encode()) > COMMON_NAME_BYTES_MAX and not asked.keeps_subject:
-        warnings.append(f"{_TOO_LONG}, so it stands among the alternative names only")
-        common_name = ""
-    sorted_names = Allowed(
+    if not asked.keeps_subject:
+        if len(common_name) > COMMON_NAME_CHARACTERS_MAX:
+            warnings.append(f"{_TOO_LONG}, so it stands among the alternative names only")
+            common_name = ""
+        if asked.unsupported:
+            types = ", ".join(asked.unsupported)
+            warnings.append(f"the CSR's SANs of type {types} were omitted, because a role cannot validate them")
+    classified = Allowed(
         common_name=common_name,
         serial_number=asked.serial_number,
-        hosts=tuple(dict.fromkeys(hosts)),
-        emails=tuple(dict.fromkeys(emails)),
+        hosts=tuple(sorted(filter(None, hosts))),
+        emails=tuple(sorted(emails)),
         addresses=tuple(dict.fromkeys(addresses)),
         uris=asked.uris,
         user_ids=asked.user_ids,
     )
-    return sorted_names, warnings, refusals
+    return classified, warnings, refusals
+
+
+def _convert_to_ascii(name: str) -> str:
+    try:
+        return to_ascii(name)
+    except NameInvalid as error:
+        raise Refused(str(error), "a host name has labels of 1 to 63 characters, and no dot at its end") from None
+
+
+def _convert_host(role: Role, name: str) -> str:
+    """Return the DNS SAN for an item of `alt_names`. Raises Refused."""
+    host = _convert_to_ascii(name)
+    if is_host(host) or is_unusual_host(host, allow_underscore=not role.enforce_hostnames):
+        return host
+    raise Refused(
+        f"subject alternate name {name} is not a valid DNS name and cannot be included as a SAN",
+        "alt_names: a label has letters, digits and inner hyphens; underscores need enforce_hostnames=false",
+    )
+
+
+def _convert_common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> str:
+    """Return the DNS SAN for a common name, or "" if it names a person or a thing. Raises Refused."""
+    if " " in name:
+        return ""
+    try:
+        host = _convert_to_ascii(name)
+    except Refused:
+        if name.isascii():
+            raise
+        return ""
+    if is_host(host):
+        return host
+    # `svc_backup` may be a user name, so it must not fail a role that validates SANs but not common names.
+    is_san = is_unusual_host(host, allow_underscore=not role.enforce_hostnames) and not rule_against(host)
+    return host if is_san else ""
+
+
+def _check_mailbox(name: str) -> str:
+    return "" if is_mailbox(name) else f"{_NO_MAILBOX}: {name}"
 
 
 # --- the rules, one by one
@@ -234,6 +298,8 @@ def name_refusal(role: Role, text: str, display_name: str) -> str:
         return f"allow_wildcard_certificates: {text} is a wildcard"
     if role.enforce_hostnames and not _is_written_well(name):
         return f"enforce_hostnames: {text} is no host name"
+    if role.enforce_hostnames and name.is_email and not is_mailbox(f"{text.partition('@')[0]}@{to_ascii(name.host)}"):
+        return f"{_NO_MAILBOX}: {text}"
     is_allowed = (
         role.allow_any_name
         or (role.allow_localhost and _is_local(name.host, role.allow_subdomains))
@@ -266,24 +332,39 @@ def _is_caller(role: Role, name: Written, display_name: str) -> bool:
     return name.host.endswith(f".{display_name}") or (bool(name.wildcard) and name.host == display_name)
 
 
+@lru_cache(maxsize=_INDEXES_MAX)
+def _index_domains(allowed_domains: tuple[str, ...]) -> tuple[frozenset[str], GlobIndex]:
+    domains = [domain.lower() for domain in allowed_domains if domain]
+    return frozenset(domains), GlobIndex(domain for domain in domains if "*" in domain)
+
+
+def _list_parents(name: Written) -> Iterator[str]:
+    """Yield the domains that a name is a subdomain of, up to the length of a valid host name."""
+    if name.wildcard:
+        yield name.host
+    parent = name.host[-HOST_CHARACTERS_MAX - 1 :]
+    while parent := parent.partition(".")[2]:
+        yield parent
+
+
 def _domain_refusal(role: Role, name: Written) -> str:
-    """Whether a name belongs to the role's domains; "" if it does."""
+    """Return the rule that excludes a name from the role's domains, or "" if the name belongs to one."""
+    domains, globs = _index_domains(role.allowed_domains)
     text = name.text.lower()
-    reason = f"allowed_domains: {name.text} belongs to none of them"
-    for domain in filter(None, map(str.lower, role.allowed_domains)):
-        if domain in {text, name.mail_domain}:
-            if role.allow_bare_domains:
-                return ""
-            reason = f"allow_bare_domains: {name.text} is one of the domains, and the role has allow_bare_domains=false"
-        if name.host.endswith(f".{domain}") or (name.wildcard and name.host == domain):
-            if role.allow_subdomains:
-                return ""
-            reason = f"allow_subdomains: {name.text} is below {domain}, and the role has allow_subdomains=false"
-        if "*" in domain and matches_any(text, (domain,)):
-            if role.allow_glob_domains:
-                return ""
-            reason = f"allow_glob_domains: {name.text} fits {domain}, and the role has allow_glob_domains=false"
-    return reason
+    reason = ""
+    if text in domains or name.mail_domain in domains:
+        if role.allow_bare_domains:
+            return ""
+        reason = f"allow_bare_domains: {name.text} is one of the domains, and the role has allow_bare_domains=false"
+    if parent := next(filter(domains.__contains__, _list_parents(name)), ""):
+        if role.allow_subdomains:
+            return ""
+        reason = reason or f"allow_subdomains: {name.text} is below {parent}, and the role has allow_subdomains=false"
+    if glob := globs.find(text):
+        if role.allow_glob_domains:
+            return ""
+        reason = reason or f"allow_glob_domains: {name.text} fits {glob}, and the role has allow_glob_domains=false"
+    return reason or f"allowed_domains: {name.text} belongs to none of them"
 
 
 def _serial_number(role: Role, number: str) -> Iterator[Refusal]:
@@ -347,23 +428,26 @@ def _uris(role: Role, asked: Asked) -> Iterator[Refusal]:
             "allowed_uri_sans: it is empty",
         )
         return
+    globs = GlobIndex(role.allowed_uri_sans if asked.uris else ())
     for uri in asked.uris:
-        if not matches_any(uri, role.allowed_uri_sans):
+        if globs.find(uri) is None:
             yield Refusal(
                 f"URI Subject Alternative Names were provided via {asked.source} which are not valid for this role",
                 f"allowed_uri_sans: no pattern fits {uri[:200]}",
             )
-        elif len(uri) > URI_BYTES_MAX or _URI.fullmatch(uri) is None:
+        elif len(uri) > URI_BYTES_MAX or not is_uri(uri):
             yield Refusal(
                 f'the provided URI Subject Alternative Name "{uri[:200]}" is not a valid URI',
-                f"uri_sans: a URI has a scheme and at most {URI_BYTES_MAX} characters of ASCII",
+                f"uri_sans: a URI follows RFC 3986, has a scheme, and has at most {URI_BYTES_MAX} characters of ASCII",
             )
 
 
 def _user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[Refusal]:
-    allowed = tuple(map(str.lower, role.allowed_user_ids))
+    if not user_ids:
+        return
+    globs = GlobIndex(map(str.lower, role.allowed_user_ids))
     for user_id in user_ids:
-        if not matches_any(user_id.lower(), allowed):
+        if globs.find(user_id.lower()) is None:
             yield Refusal(f"user_id {user_id} is not allowed by this role", "allowed_user_ids: no pattern fits")
 
 

@@ -1,35 +1,37 @@
-"""What a certificate says. Pure."""
+"""Build the subject and the extensions of a certificate, in the order and encoding that Vault uses. Pure."""
 
-import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from functools import lru_cache
 from ipaddress import ip_address
-from typing import Final, cast
+from typing import Final
 
 import msgspec
 from cryptography import x509
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, ExtensionOID, NameOID
 
 from strongroom_node.engines.pki import der
-from strongroom_node.engines.pki.constraints import COMMON_NAME_BYTES_MAX, Allowed, KeyKind
+from strongroom_node.engines.pki.constraints import Allowed
+from strongroom_node.engines.pki.csr import CSR
+from strongroom_node.engines.pki.extensions import (
+    DNS,
+    EMAIL,
+    IP,
+    KEY_USAGES,
+    OTHER_NAME,
+    URI,
+    BasicConstraints,
+    check_extensions,
+    decode_basic_constraints,
+)
 from strongroom_node.engines.pki.policies import read_oid, read_policy
 from strongroom_node.engines.pki.records import Addresses, Role
+from strongroom_node.engines.pki.subjects import EMPTY_NAME, encode_rdn
 from strongroom_node.sdk.errors import BadRequest
 
 ENCODED_MAX: Final = 512
 """Roles and addresses whose encoding is kept: 1 MB at most, since a mount has few that are in use."""
 
-_USAGES: Final = {
-    "digitalsignature": "digital_signature",
-    "contentcommitment": "content_commitment",
-    "keyencipherment": "key_encipherment",
-    "dataencipherment": "data_encipherment",
-    "keyagreement": "key_agreement",
-    "certsign": "key_cert_sign",
-    "crlsign": "crl_sign",
-    "encipheronly": "encipher_only",
-    "decipheronly": "decipher_only",
-}
+_USAGES: Final = {name.lower(): name for name in KEY_USAGES}
 _EXTENDED: Final = {
     "any": ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
     "serverauth": ExtendedKeyUsageOID.SERVER_AUTH,
@@ -52,38 +54,29 @@ _FLAGS: Final = {
 }
 _SUBJECT: Final = {
     "country": NameOID.COUNTRY_NAME,
-    "organization": NameOID.ORGANIZATION_NAME,
-    "ou": NameOID.ORGANIZATIONAL_UNIT_NAME,
-    "locality": NameOID.LOCALITY_NAME,
     "province": NameOID.STATE_OR_PROVINCE_NAME,
+    "locality": NameOID.LOCALITY_NAME,
     "street_address": NameOID.STREET_ADDRESS,
     "postal_code": NameOID.POSTAL_CODE,
+    "organization": NameOID.ORGANIZATION_NAME,
+    "ou": NameOID.ORGANIZATIONAL_UNIT_NAME,
 }
-"""In the order in which Go writes them, as Vault does."""
+"""In Go's order. Kafka, MongoDB and proxies compare subjects as strings, so a migration must not change it."""
 
-_PRINTABLE_KINDS: Final = (NameOID.COUNTRY_NAME, NameOID.SERIAL_NUMBER)
-_PRINTABLE: Final = re.compile(r"[A-Za-z0-9 '()+,./:=?-]+")
-"""What ASN.1 calls a PrintableString."""
-
-_OURS: Final = frozenset(
+ISSUER_EXTENSIONS: Final = frozenset(
     {
-        ExtensionOID.BASIC_CONSTRAINTS,
-        ExtensionOID.SUBJECT_KEY_IDENTIFIER,
         ExtensionOID.AUTHORITY_KEY_IDENTIFIER,
         ExtensionOID.AUTHORITY_INFORMATION_ACCESS,
         ExtensionOID.CRL_DISTRIBUTION_POINTS,
         ExtensionOID.FRESHEST_CRL,
-        ExtensionOID.NAME_CONSTRAINTS,
     }
 )
-"""What an issuer says of a certificate: nobody else's CSR has a word in it."""
-
-
-NOBODY: Final = x509.Name([]).public_bytes()
-"""The subject that says nothing, in DER."""
-_COMMON_NAME: Final = bytes.fromhex("0603550403")
-_HOST: Final = 0x82
-"""A dNSName among the alternative names (RFC 5280, section 4.2.1.6)."""
+"""Extensions that describe the issuer. They are never copied from a CSR or from another certificate."""
+_NOT_COPIED: Final = ISSUER_EXTENSIONS | {
+    ExtensionOID.SUBJECT_KEY_IDENTIFIER,
+    ExtensionOID.BASIC_CONSTRAINTS,
+    ExtensionOID.NAME_CONSTRAINTS,
+}
 
 Extensions = dict[x509.ObjectIdentifier, bytes]
 """Extensions in DER, by their kind."""
@@ -98,92 +91,68 @@ class Contents(msgspec.Struct, frozen=True):
     extensions: Extensions
 
 
-class CSR(msgspec.Struct, frozen=True):
-    """What a CSR says: read once, since the library reads each part anew whenever it is asked for it."""
-
-    subject: x509.Name
-    extensions: x509.Extensions
-    kind: KeyKind
-    key: bytes
-    """As SubjectPublicKeyInfo."""
-
-
-# --- what a role and a request come to
-
-
-def subject(role: Role, allowed: Allowed) -> x509.Name:
-    """The subject's name. Raises BadRequest for an attribute that is too long, or a country without two letters."""
-    own = [(NameOID.COMMON_NAME, allowed.common_name)] if allowed.common_name else []
-    own += [(NameOID.SERIAL_NUMBER, allowed.serial_number)] if allowed.serial_number else []
-    own += [(NameOID.USER_ID, value) for value in allowed.user_ids]
-    return x509.Name([*_of_role(role)[0], *_attributes(own)])
+def _encode_subject(role: Role, allowed: Allowed) -> bytes:
+    """Encode the subject. Raises BadRequest."""
+    rdns = _encode_role(role)[0]
+    if allowed.common_name:
+        rdns += encode_rdn(NameOID.COMMON_NAME, (allowed.common_name,))
+    if allowed.serial_number:
+        if not allowed.serial_number.isprintable():
+            raise BadRequest("the subject cannot be written: serial_number has a control character")
+        rdns += encode_rdn(NameOID.SERIAL_NUMBER, (allowed.serial_number,))
+    for user_id in allowed.user_ids:
+        rdns += encode_rdn(NameOID.USER_ID, (user_id,))
+    return der.element(der.SEQUENCE, rdns)
 
 
-def _encoded_subject(role: Role, allowed: Allowed) -> bytes:
-    """The same in DER. Most have a common name alone, which goes behind what all subjects of the role say."""
-    name = allowed.common_name.encode()
-    if allowed.serial_number or allowed.user_ids or not 0 < len(name) <= COMMON_NAME_BYTES_MAX:
-        return subject(role, allowed).public_bytes()
-    own = _COMMON_NAME + der.element(der.UTF8_STRING, name)
-    return der.element(der.SEQUENCE, _of_role(role)[1] + der.element(der.SET, der.element(der.SEQUENCE, own)))
+def _encode_alternative_names(allowed: Allowed) -> bytes:
+    """Encode the SANs that `decide` allowed, or return b"" if there are none. Raises BadRequest."""
+    names = [_encode_other_name(oid, value) for oid, value in allowed.others]
+    names += [der.element(DNS, host.encode("ascii")) for host in allowed.hosts]
+    names += [der.element(EMAIL, email.encode("ascii")) for email in allowed.emails]
+    names += [der.element(IP, ip_address(address).packed) for address in allowed.addresses]
+    names += [der.element(URI, uri.encode("ascii")) for uri in allowed.uris]
+    return der.element(der.SEQUENCE, b"".join(names)) if names else b""
 
 
-def _attributes(pairs: Iterable[tuple[x509.ObjectIdentifier, str]]) -> list[x509.NameAttribute[str]]:
-    made = []
-    for kind, value in pairs:
-        if kind in _PRINTABLE_KINDS and _PRINTABLE.fullmatch(value) is None:
-            raise BadRequest(
-                "the subject cannot be written: serial number and country are letters, digits and '()+,-./:=?"
-            )
-        try:
-            made.append(x509.NameAttribute(kind, value))
-        except ValueError as error:
-            raise BadRequest(f"the subject cannot be written: {error}") from None
-    return made
+def _encode_other_name(oid: str, value: str) -> bytes:
+    explicit_value = der.element(0xA0, der.element(der.UTF8_STRING, value.encode()))
+    return der.element(OTHER_NAME, der.encode_oid(read_oid(oid)) + explicit_value)
 
 
-def general_names(allowed: Allowed) -> list[x509.GeneralName]:
-    """The alternative names. Raises BadRequest for one that cannot be written."""
-    try:
-        return [
-            *(x509.DNSName(host) for host in allowed.hosts),
-            *(x509.RFC822Name(email) for email in allowed.emails),
-            *(x509.IPAddress(ip_address(address)) for address in allowed.addresses),
-            *(x509.UniformResourceIdentifier(uri) for uri in allowed.uris),
-            *(
-                x509.OtherName(x509.ObjectIdentifier(number), der.element(der.UTF8_STRING, value.encode()))
-                for number, value in allowed.others
-            ),
-        ]
-    except ValueError as error:
-        raise BadRequest(f"an alternative name cannot be written: {error}") from None
+def parse_key_usage(names: Iterable[str]) -> set[str]:
+    """Return the canonical names of key usages, without the unknown ones."""
+    return {usage for name in names if (usage := _USAGES.get(name.strip().lower())) is not None}
 
 
-def _encoded_names(allowed: Allowed) -> bytes:
-    """The same in DER, empty if there are none. The library's objects take long, and most names are hosts."""
-    if allowed.emails or allowed.addresses or allowed.uris or allowed.others or not "".join(allowed.hosts).isascii():
-        return x509.SubjectAlternativeName(general_names(allowed)).public_bytes()
-    hosts = b"".join([der.element(_HOST, host.encode()) for host in allowed.hosts])
-    return der.element(der.SEQUENCE, hosts) if hosts else b""
+def list_unknown_usages(role: Role) -> list[str]:
+    """Return a warning for each key usage of a role that has no effect."""
+    return [
+        f'unknown {field} "{name[:64]}" was ignored'
+        for field, known in (("key_usage", _USAGES), ("ext_key_usage", _EXTENDED))
+        for name in getattr(role, field)
+        if name.strip() and name.strip().lower() not in known
+    ]
 
 
-def key_usage(names: Iterable[str], *, is_authority: bool = False) -> x509.KeyUsage | None:
-    """The usages of a key; those of an authority always, None if there are none. Unknown names do not count."""
-    found = {usage for name in names if (usage := _USAGES.get(name.strip().lower())) is not None}
-    if is_authority:
-        found |= {"key_cert_sign", "crl_sign"}
-    if not found:
-        return None
-    if "key_agreement" not in found:
-        found -= {"encipher_only", "decipher_only"}  # they say something of agreements only
-    return x509.KeyUsage(**{usage: usage in found for usage in _USAGES.values()})
+def add_key_usage(extensions: Extensions, usages: Collection[str]) -> None:
+    """Set the key usage, unless `usages` is empty."""
+    if usages:
+        flags = [name in usages for name in KEY_USAGES]
+        if "KeyAgreement" not in usages:
+            flags[-2:] = False, False  # EncipherOnly and DecipherOnly are undefined without it
+        _add(extensions, x509.KeyUsage(*flags), critical=True)
 
 
-def extended_usage(role: Role) -> x509.ExtendedKeyUsage | None:
-    """What a certificate is for. Raises BadRequest for an OID that is none."""
-    names = [name for flag, name in _FLAGS.items() if getattr(role, flag)]
-    names += [name.strip().lower() for name in role.ext_key_usage]
-    usages = [_EXTENDED[name] for name in names if name in _EXTENDED]
+def add_basic_constraints(extensions: Extensions, constraints: BasicConstraints, *, critical: bool = True) -> None:
+    """Set the basic constraints."""
+    _add(extensions, x509.BasicConstraints(*constraints), critical=critical)
+
+
+def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
+    names = {name for flag, name in _FLAGS.items() if getattr(role, flag)}
+    names |= {name.strip().lower() for name in role.ext_key_usage}
+    usages = [oid for name, oid in _EXTENDED.items() if name in names]
     usages += [read_oid(text) for text in role.ext_key_usage_oids]
     return x509.ExtendedKeyUsage(dict.fromkeys(usages)) if usages else None
 
@@ -209,58 +178,46 @@ def _points(urls: Iterable[str]) -> list[x509.DistributionPoint]:
 
 
 @lru_cache(maxsize=ENCODED_MAX)
-def _of_role(role: Role) -> tuple[list[x509.NameAttribute[str]], bytes, Extensions]:
-    """What all certificates of a role say: the attributes of the subject, these in DER, and extensions."""
-    names = _attributes(
-        (kind, value) for field, kind in _SUBJECT.items() for value in dict.fromkeys(getattr(role, field)) if value
-    )
-    made: Extensions = {}
+def _encode_role(role: Role) -> tuple[bytes, Extensions]:
+    """Encode the RDNs and the extensions that all certificates of a role share. Raises BadRequest."""
+    if any(country and not (len(country) == 2 and country.isascii()) for country in role.country):
+        raise BadRequest("the subject cannot be written: country has codes of two letters, such as DE")
+    rdns = b"".join(encode_rdn(oid, set(getattr(role, field)) - {""}) for field, oid in _SUBJECT.items())
+    extensions: Extensions = {}
     if role.basic_constraints_valid_for_non_ca:
-        _add(made, x509.BasicConstraints(ca=False, path_length=None), critical=True)
-    if (usage := key_usage(role.key_usage)) is not None:
-        _add(made, usage, critical=True)
-    if (extended := extended_usage(role)) is not None:
-        _add(made, extended)
+        add_basic_constraints(extensions, BasicConstraints(is_ca=False))
+    add_key_usage(extensions, parse_key_usage(role.key_usage))
+    if (extended := _build_extended_key_usage(role)) is not None:
+        _add(extensions, extended)
     if role.policy_identifiers:
-        _add(made, x509.CertificatePolicies(map(read_policy, role.policy_identifiers)))
-    encoded = x509.Name(names).public_bytes()
-    return names, encoded[der.content_at(encoded) :], made
+        _add(extensions, x509.CertificatePolicies(map(read_policy, role.policy_identifiers)))
+    return rdns, extensions
 
 
 def leaf_contents(role: Role, allowed: Allowed, addresses: Addresses, csr: CSR | None = None) -> Contents:
-    """What a certificate says that is no authority's. Of a CSR that is given, subject and extensions are taken over."""
-    names, made = _encoded_names(allowed), _of_role(role)[2].copy()
-    name = _encoded_subject(role, allowed) if csr is None else csr.subject.public_bytes()
+    """Build the contents of a leaf certificate. The subject and extensions of `csr` are copied. Raises BadRequest."""
+    names, extensions = _encode_alternative_names(allowed), _encode_role(role)[1].copy()
+    subject = _encode_subject(role, allowed) if csr is None else csr.subject.encoded
     if names:
-        kind, is_alone = ExtensionOID.SUBJECT_ALTERNATIVE_NAME, name == NOBODY
-        made[kind] = der.encoded_extension(kind, names, critical=is_alone)  # RFC 5280, section 4.1.2.6
-    for each in () if csr is None else csr.extensions:
-        if each.oid not in _OURS:
-            _add(made, each.value, critical=each.critical)
-    made.update(address_extensions(addresses))
-    return Contents(subject=name, begins=allowed.lifetime.begins, ends=allowed.lifetime.ends, extensions=made)
+        oid, is_critical = ExtensionOID.SUBJECT_ALTERNATIVE_NAME, subject == EMPTY_NAME.encoded
+        extensions[oid] = der.encoded_extension(oid, names, critical=is_critical)  # RFC 5280, section 4.1.2.6
+    if csr is not None:
+        _copy_extensions(csr, extensions)
+    extensions.update(address_extensions(addresses))
+    return Contents(subject, allowed.lifetime.begins, allowed.lifetime.ends, extensions)
 
 
-def authority_contents(
-    role: Role,
-    allowed: Allowed,
-    addresses: Addresses,
-    path_length: int | None,
-    permitted: tuple[str, ...],
-    csr: CSR | None,
-) -> Contents:
-    """What the certificate of an authority says. Of a CSR that is given, subject and extensions are taken over."""
-    leaf = leaf_contents(role, allowed, addresses, csr)
-    made = leaf.extensions
-    _add(made, x509.BasicConstraints(ca=True, path_length=path_length), critical=True)
-    _add(made, cast("x509.KeyUsage", key_usage(role.key_usage, is_authority=True)), critical=True)
-    if permitted:
-        try:
-            constraints = x509.NameConstraints([x509.DNSName(domain) for domain in permitted], None)
-        except ValueError as error:
-            raise BadRequest(f"permitted_dns_domains: {error}") from None
-        _add(made, constraints, critical=True)
-    return leaf
+def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
+    """Copy a CSR's extensions, except those that would make a CA of its sender or speak for the issuer."""
+    try:
+        check_extensions(csr.extensions)
+    except der.DERInvalid as error:
+        raise BadRequest(f"an extension of the CSR is not valid in a certificate: {error}") from None
+    extensions.update({oid: each.encode() for oid, each in csr.extensions.items() if oid not in _NOT_COPIED})
+    constraints = decode_basic_constraints(csr.extensions)
+    if constraints is not None and not constraints.is_ca:
+        is_critical = csr.extensions[ExtensionOID.BASIC_CONSTRAINTS].is_critical
+        add_basic_constraints(extensions, BasicConstraints(is_ca=False), critical=is_critical)
 
 
 def _add(made: Extensions, extension: x509.ExtensionType, *, critical: bool = False) -> None:

@@ -176,7 +176,7 @@ async def _each(engine: PKIEngine, *, delta: bool) -> Response:
     response = Response(data={"success": True})
     for authority, issuer in authorities(engine).items():
         if find_lister(engine, authority) is None:
-            response.warn(f"no issuer of {issuer.certificate.subject.rfc4514_string()} may sign revocation lists")
+            response.warn(f"no issuer of {issuer.certificate.subject} may sign revocation lists")
         else:
             await (publish_delta if delta else publish)(engine, authority)
     return response

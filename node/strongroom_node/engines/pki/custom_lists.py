@@ -7,11 +7,14 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.crls import LABEL
+from strongroom_node.engines.pki.der import SEQUENCE, bits, element, part, replace_part
 from strongroom_node.engines.pki.engine import CRL_SIGNING, PKIEngine
 from strongroom_node.engines.pki.lifetimes import Refused, read_moment, shown_moment
+from strongroom_node.engines.pki.lists import ISSUER_FIELD
+from strongroom_node.engines.pki.pem_input import CRL_LABELS, select_block
 from strongroom_node.engines.pki.publishing import Lister, lister_of
 from strongroom_node.engines.pki.serials import read_serial, serial_text
 from strongroom_node.engines.pki.signing import moment, signing_options
@@ -42,15 +45,16 @@ async def resign(engine: PKIEngine, request: Request) -> Response | None:
     return await _answered(engine, request, _combined, issuer, request.get("crls") or [])
 
 
-def _combined(issuer: x509.Certificate, texts: list[str]) -> tuple[Entries, Extensions, list[str]]:
+def _combined(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extensions, list[str]]:
     """The entries of all lists, and warnings. Of two times the first one counts. Raises BadRequest."""
     found: Entries = {}
     warnings = []
     for number, text in enumerate(texts):
+        select_block(text, "crls", CRL_LABELS, f"failed decoding crl {number}")
         try:
             (block,) = pem_blocks(text)
             crl = x509.load_der_x509_crl(block.der)
-            is_ours = crl.is_signature_valid(issuer.public_key())  # type: ignore[arg-type]  # an authority can sign
+            is_ours = crl.is_signature_valid(issuer.public_key())
             entries = list(crl)
         except UNREADABLE:
             raise BadRequest(f"failed decoding crl {number}: it is no single PEM block with a list") from None
@@ -168,10 +172,12 @@ def _signed(
     extensions = [x509.Extension(each.oid, isinstance(each, x509.DeltaCRLIndicator), each) for each in fixed]
     begins, ends = (moment(seconds).replace(tzinfo=None) for seconds in times)
     builder = x509.CertificateRevocationListBuilder(
-        lister.signer.name, begins, ends, [*extensions, *more], list(entries.values())
+        x509.Name([]), begins, ends, [*extensions, *more], list(entries.values())
     )
     private: Any = lister.signer.private
-    return builder.sign(private, **signing_options(private, lister.way)).public_bytes(Encoding.DER), warnings
+    template = builder.sign(private, **signing_options(private, lister.way)).tbs_certlist_bytes
+    body = replace_part(template, ISSUER_FIELD, lister.signer.name.public_bytes())
+    return element(SEQUENCE, body + part(body, 1) + bits(lister.signer.sign(body, lister.way))), warnings
 
 
 _COMMON: Final[dict[str, Field]] = {

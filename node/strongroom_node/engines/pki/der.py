@@ -1,20 +1,23 @@
-"""Elements of DER (X.690), for what is put together from parts that are encoded already. Pure."""
+"""Encode and decode elements of DER (X.690). Pure."""
 
 from functools import lru_cache
 from time import gmtime, strftime
-from typing import Final
+from typing import Final, NamedTuple
 
 from cryptography import x509
 from cryptography.hazmat import asn1
 
+BOOLEAN: Final = 0x01
 INTEGER: Final = 0x02
 BIT_STRING: Final = 0x03
 OCTET_STRING: Final = 0x04
+OBJECT_IDENTIFIER: Final = 0x06
 UTF8_STRING: Final = 0x0C
+PRINTABLE_STRING: Final = 0x13
 SEQUENCE: Final = 0x30
 SET: Final = 0x31
-_UTC_TIME: Final = 0x17
-_GENERALIZED_TIME: Final = 0x18
+UTC_TIME: Final = 0x17
+GENERALIZED_TIME: Final = 0x18
 
 _UTC_TIME_BEGINS: Final = -631_152_000
 _UTC_TIME_ENDS: Final = 2_524_608_000
@@ -24,6 +27,23 @@ _TRUE: Final = bytes.fromhex("0101ff")
 _NUMBERS_MAX: Final = 256
 _MOMENTS_MAX: Final = 256
 _HEADERS_MAX: Final = 1024
+
+ELEMENTS_MAX: Final = 2048
+"""Elements of one SEQUENCE or SET in untrusted input. Decoding that many takes two milliseconds."""
+_MEMBERS_MAX: Final = 16
+"""Members of a structure. The largest one, TBSCertificate, has ten."""
+
+
+class DERInvalid(ValueError):
+    """The input is malformed. The message names the structure and the problem."""
+
+
+class Element(NamedTuple):
+    """One decoded element. `der` has its original bytes, header included."""
+
+    tag: int
+    content: bytes
+    der: bytes
 
 
 @lru_cache(maxsize=_HEADERS_MAX)
@@ -55,8 +75,8 @@ def time(seconds: int) -> bytes:
     """A moment in Unix seconds, as certificates and lists have it. Those of one second mostly have the same two."""
     moment = gmtime(seconds)  # a third of what `datetime` takes
     if _UTC_TIME_BEGINS <= seconds < _UTC_TIME_ENDS:
-        return element(_UTC_TIME, strftime("%y%m%d%H%M%SZ", moment).encode())
-    return element(_GENERALIZED_TIME, strftime("%Y%m%d%H%M%SZ", moment).encode())
+        return element(UTC_TIME, strftime("%y%m%d%H%M%SZ", moment).encode())
+    return element(GENERALIZED_TIME, strftime("%Y%m%d%H%M%SZ", moment).encode())
 
 
 def extension(value: x509.ExtensionType, *, critical: bool = False) -> bytes:
@@ -66,11 +86,12 @@ def extension(value: x509.ExtensionType, *, critical: bool = False) -> bytes:
 
 def encoded_extension(oid: x509.ObjectIdentifier, value: bytes, *, critical: bool = False) -> bytes:
     """The same of a value that is encoded already."""
-    return element(SEQUENCE, _number(oid) + (_TRUE if critical else b"") + element(OCTET_STRING, value))
+    return element(SEQUENCE, encode_oid(oid) + (_TRUE if critical else b"") + element(OCTET_STRING, value))
 
 
 @lru_cache(maxsize=_NUMBERS_MAX)
-def _number(oid: x509.ObjectIdentifier) -> bytes:
+def encode_oid(oid: x509.ObjectIdentifier) -> bytes:
+    """Encode an object identifier."""
     return asn1.encode_der(oid)
 
 
@@ -87,6 +108,73 @@ def part(data: bytes, number: int) -> bytes:
     return data[start:end]
 
 
+def replace_part(data: bytes, number: int, replacement: bytes) -> bytes:
+    """Replace one member of a SEQUENCE that the library has written, counted from 0."""
+    members = [member.der for member in split(data[content_at(data) :], "a structure")]
+    members[number] = replacement
+    return element(SEQUENCE, b"".join(members))
+
+
 def content_at(data: bytes, at: int = 0) -> int:
     """Where the content of the element begins that begins at `at`."""
     return at + 2 + (data[at + 1] & 0x7F if data[at + 1] & 0x80 else 0)
+
+
+def split(data: bytes, what: str, limit: int = ELEMENTS_MAX) -> list[Element]:
+    """Decode consecutive elements of untrusted input, without descending into them. Raises DERInvalid.
+
+    Lengths must be definite and minimal, as in Go: some elements are copied into certificates that Go has to parse.
+    """
+    elements: list[Element] = []
+    start, size = 0, len(data)
+    while start < size:
+        if len(elements) == limit:
+            raise DERInvalid(f"{what} has more than {limit} elements")
+        offset = start + 2
+        if offset > size:
+            raise DERInvalid(f"{what} is truncated")
+        tag, length = data[start], data[start + 1]
+        if length & 0x80:
+            digits = data[offset : offset + (length & 0x7F)]
+            offset, length = offset + (length & 0x7F), int.from_bytes(digits)
+            if offset <= size and (length < 0x80 or not digits[0]):
+                raise DERInvalid(f"{what} has an indefinite or padded length: it is BER, not DER")
+        if offset + length > size:
+            raise DERInvalid(f"{what} is truncated")
+        if tag & 0x1F == 0x1F:
+            raise DERInvalid(f"{what} has a tag that X.509 does not use")
+        elements.append(Element(tag, data[offset : offset + length], data[start : offset + length]))
+        start = offset + length
+    return elements
+
+
+def decode(data: bytes, tag: int, what: str) -> bytes:
+    """Return the content of the only element in `data`, which must have the given tag. Raises DERInvalid."""
+    elements = split(data, what)
+    if len(elements) != 1 or elements[0].tag != tag:
+        raise DERInvalid(f"{what} is malformed")
+    return elements[0].content
+
+
+def unpack(parent: Element, what: str, *tags: int | None) -> list[Element]:
+    """Return the members of a SEQUENCE, whose first ones must have these tags (None: any). Raises DERInvalid."""
+    members = split(parent.content, what, _MEMBERS_MAX) if parent.tag == SEQUENCE else []
+    if parent.tag != SEQUENCE or len(members) < len(tags):
+        raise DERInvalid(f"{what} is malformed")
+    for member, tag in zip(members, tags, strict=False):
+        if tag is not None and member.tag != tag:
+            raise DERInvalid(f"{what} is malformed")
+    return members
+
+
+def decode_oid(encoded: Element) -> x509.ObjectIdentifier:
+    """Decode an object identifier. Raises DERInvalid."""
+    try:
+        return _decode_oid(encoded.der)
+    except ValueError:
+        raise DERInvalid("an object identifier is malformed") from None
+
+
+@lru_cache(maxsize=_NUMBERS_MAX)
+def _decode_oid(data: bytes) -> x509.ObjectIdentifier:
+    return asn1.decode_der(x509.ObjectIdentifier, data)

@@ -12,6 +12,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509 import ocsp
 
 from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.certificate import Certificate
+from strongroom_node.engines.pki.extensions import decode_basic_constraints, decode_subject_key_id
 from strongroom_node.engines.pki.keypair import Private, load_private
 from strongroom_node.engines.pki.lifetimes import Limits
 from strongroom_node.engines.pki.records import (
@@ -26,7 +28,7 @@ from strongroom_node.engines.pki.records import (
     Role,
 )
 from strongroom_node.engines.pki.signing import Signer, is_slow
-from strongroom_node.engines.pki.subtrees import Subtrees, subtrees
+from strongroom_node.engines.pki.subtrees import Subtrees, decode_dns_subtrees
 from strongroom_node.engines.pki.together import Steps, Together, alone, one_step
 from strongroom_node.sdk.certificates import pem
 from strongroom_node.sdk.engine import Engine, MountContext
@@ -76,7 +78,7 @@ class OpenIssuer:
 
     def __init__(self, packed: bytes) -> None:
         self.stored: Issuer = records.decode_issuer(packed)
-        self.certificate = x509.load_der_x509_certificate(self.stored.certificate)
+        self.certificate = Certificate(self.stored.certificate)
         self.ends = int(self.certificate.not_valid_after_utc.timestamp())
         self._hashes: dict[str, tuple[bytes, bytes]] = {}
         self._signer: Signer | None = None
@@ -89,11 +91,15 @@ class OpenIssuer:
     @cached_property
     def key_id(self) -> x509.AuthorityKeyIdentifier:
         """How certificates name this issuer's key."""
-        try:
-            own = self.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
-        except x509.ExtensionNotFound:
-            return x509.AuthorityKeyIdentifier.from_issuer_public_key(self.certificate.public_key())  # type: ignore[arg-type]
-        return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own)
+        identifier = decode_subject_key_id(self.certificate.extensions)
+        if identifier is None:
+            return x509.AuthorityKeyIdentifier.from_issuer_public_key(self.certificate.public_key())
+        return x509.AuthorityKeyIdentifier(identifier, None, None)
+
+    @cached_property
+    def responder(self) -> x509.Certificate:
+        """The issuer's key in the form that the library's OCSP builders take."""
+        return self.certificate.as_responder()
 
     def signer(self, private: Private) -> Signer:
         """The issuer with its key; kept, as long as it is the same."""
@@ -119,7 +125,7 @@ class OpenIssuer:
         digests = self._hashes.get(algorithm.name)
         if digests is None:
             # The library hashes the *issuer* name of its first argument, so only the key hash is usable.
-            request = ocsp.OCSPRequestBuilder().add_certificate(self.certificate, self.certificate, algorithm).build()
+            request = ocsp.OCSPRequestBuilder().add_certificate(self.responder, self.responder, algorithm).build()
             name_hash = hashlib.new(algorithm.name, self.certificate.subject.public_bytes(), usedforsecurity=False)
             digests = self._hashes[algorithm.name] = name_hash.digest(), request.issuer_key_hash
         return digests
@@ -127,12 +133,13 @@ class OpenIssuer:
     @cached_property
     def subtrees(self) -> Subtrees:
         """The host names that clients believe it."""
-        return subtrees(self.certificate)
+        return decode_dns_subtrees(self.certificate.extensions)
 
     @cached_property
     def path_length(self) -> int | None:
         """How many authorities may stand below this one; None for any number."""
-        return self.certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length
+        constraints = decode_basic_constraints(self.certificate.extensions)
+        return None if constraints is None else constraints.path_length
 
 
 class PKIEngine(Engine):

@@ -3,20 +3,25 @@
 from typing import Any, Final
 
 from cryptography import x509
+from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki import keypair
 from strongroom_node.engines.pki.addresses import MISSING, filled
 from strongroom_node.engines.pki.answers import FIELDS as FORMAT_FIELDS
 from strongroom_node.engines.pki.answers import add_private_key, as_der, certificate_data, check_format
-from strongroom_node.engines.pki.asking import FIELDS, asked_for
-from strongroom_node.engines.pki.constraints import Allowed, KeyKind, decide
-from strongroom_node.engines.pki.contents import (
-    NOBODY,
-    Contents,
-    authority_contents,
-    general_names,
-    subject,
+from strongroom_node.engines.pki.asking import FIELDS, collect_names
+from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
+from strongroom_node.engines.pki.ca_profile import (
+    build_ca_contents,
+    build_ca_role,
+    build_csr_contents,
+    keep_existing_subject,
+    list_ca_warnings,
 )
+from strongroom_node.engines.pki.certificate import Certificate
+from strongroom_node.engines.pki.certifying import evaluate_role
+from strongroom_node.engines.pki.constraints import Allowed, KeyKind
+from strongroom_node.engines.pki.contents import Contents
 from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, KEY_DIRECTORY, PKIEngine, directory
 from strongroom_node.engines.pki.inventory import entries_of, names_of, put_certificate
 from strongroom_node.engines.pki.keypair import Private
@@ -25,70 +30,27 @@ from strongroom_node.engines.pki.publishing import publish_missing
 from strongroom_node.engines.pki.records import Addresses, Role
 from strongroom_node.engines.pki.registering import add_issuer, add_key, check_name
 from strongroom_node.engines.pki.serials import new_serial
-from strongroom_node.engines.pki.signing import Signer, SigningWay, signing_options
-from strongroom_node.sdk.certificates import der_of, pem
+from strongroom_node.engines.pki.signing import Signer, SigningWay
+from strongroom_node.engines.pki.subjects import EMPTY_NAME, DistinguishedName
+from strongroom_node.sdk.certificates import pem
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList, Text
+from strongroom_node.sdk.fields import Bool, Field, Ignored, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-SUBJECT_FIELDS: Final[dict[str, Field]] = {
-    "organization": StringList("O of the subject."),
-    "ou": StringList("OU of the subject."),
-    "country": StringList("C of the subject: two letters."),
-    "locality": StringList("L of the subject."),
-    "province": StringList("ST of the subject."),
-    "street_address": StringList("Street of the subject."),
-    "postal_code": StringList("Postal code of the subject."),
-}
-AUTHORITY_FIELDS: Final[dict[str, Field]] = {
-    "max_path_length": Int("How many authorities may stand below this one; any number if negative."),
-    "permitted_dns_domains": StringList("The only domains for which it may issue."),
-    "key_usage": StringList("What its key is for beside signing certificates and lists."),
-    "ext_key_usage": StringList("What certificates below it are for, by name; anything if empty."),
-    "ext_key_usage_oids": StringList("The same, by OID."),
-    "not_before_duration": Duration("How long before now the certificate begins.", default=30),
-    "signature_bits": Int("Bits of the hash with which an RSA key signs; 0 for the usual ones.", default=0),
-    "use_pss": Bool("Whether an RSA key signs with PSS."),
-}
 _KINDS: Final = ("internal", "exported", "existing", "kms")
+_CROSS_SIGN: Final = "intermediate/cross-sign"
 
 
-def authority_role(request: Request, **more: Any) -> Role:
-    """A role that allows everything: whoever makes authorities says what they are called."""
-    subject_fields: dict[str, Any] = {name: tuple(request.get(name, ())) for name in SUBJECT_FIELDS}
-    return Role(
-        allow_any_name=True,
-        allowed_other_sans=("*",),
-        allowed_serial_numbers=("*",),
-        allowed_uri_sans=("*",),
-        allowed_user_ids=("*",),
-        client_flag=False,
-        cn_validations=("disabled",),
-        enforce_hostnames=False,
-        ext_key_usage=tuple(request.get("ext_key_usage", ())),
-        ext_key_usage_oids=tuple(request.get("ext_key_usage_oids", ())),
-        key_type="any",
-        key_usage=tuple(request.get("key_usage", ())),
-        not_before_duration=int(request.get("not_before_duration", 30)),
-        require_cn=False,
-        server_flag=False,
-        use_csr_sans=False,
-        **subject_fields,
-        **more,
-    )
+def _get_key_source(request: Request) -> str:
+    """Return the path's `exported` segment. Policies control it, so it never comes from the body."""
+    return "existing" if request.relative == _CROSS_SIGN else str(request.fields["exported"])
 
 
-def path_length(request: Request, usual: int | None) -> int | None:
-    """How many authorities may stand below; None for any number."""
-    asked = request.get("max_path_length", usual)
-    return None if asked is None or asked < 0 else int(asked)
-
-
-async def _key(engine: PKIEngine, request: Request) -> Private:
-    """The key of a new authority: a new one, or one that is here. Raises BadRequest."""
-    exported = request.fields.get("exported", "existing")
+async def _select_key(engine: PKIEngine, request: Request) -> Private:
+    """Generate the key of a new CA, or return an existing one. Raises BadRequest."""
+    exported = _get_key_source(request)
     if exported not in _KINDS:
         raise BadRequest('the "exported" path parameter must be "internal", "existing", exported" or "kms"')
     if exported == "kms":
@@ -103,11 +65,27 @@ async def _key(engine: PKIEngine, request: Request) -> Private:
     return await make_key(engine, kind)
 
 
-def _decided(engine: PKIEngine, request: Request, role: Role) -> Allowed:
-    found = decide(role, asked_for(request, role), "", engine.limits(), engine.now())
-    if not isinstance(found, Allowed):
-        raise BadRequest(*found[0])
-    return found
+async def _check_names(engine: PKIEngine, request: Request, role: Role) -> Allowed:
+    decision = await evaluate_role(engine, role, collect_names(request, role), "", engine.limits(), engine.now())
+    if not isinstance(decision, Allowed):
+        raise BadRequest(*decision[0])
+    return decision
+
+
+def list_issuer_certificates(engine: PKIEngine) -> list[Certificate]:
+    """Return the certificates of the mount's issuers."""
+    return [engine.issuer(issuer_id).certificate for issuer_id in engine.issuers().names]
+
+
+def _create_signer(contents: Contents, private: Private) -> Signer:
+    key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key())
+    return Signer(DistinguishedName(contents.subject), private, key_id)
+
+
+def _list_key_warnings(request: Request) -> list[str]:
+    is_existing = _get_key_source(request) == "existing"
+    unused = [name for name in ("key_type", "key_bits", "key_name") if is_existing and request.fields.get(name)]
+    return [f"{', '.join(unused)} had no effect, because an existing key was used"] if unused else []
 
 
 def _root_addresses(engine: PKIEngine) -> Addresses:
@@ -119,19 +97,17 @@ def _root_addresses(engine: PKIEngine) -> Addresses:
 
 
 async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
-    """A root: an authority that signs itself."""
-    form, role = check_format(request.get("format")), authority_role(request)
+    """Generate a self-signed root CA."""
+    form, role = check_format(request.get("format")), build_ca_role(request)
     name = check_name(engine.issuers(), ISSUER_DIRECTORY, _issuer_name(engine, request))
-    found = _decided(engine, request, role)
-    private = await _key(engine, request)
-    way = _way(request, private)
-    addresses, permitted = _root_addresses(engine), tuple(request.get("permitted_dns_domains", ()))
-    contents = authority_contents(role, found, addresses, path_length(request, None), permitted, None)
-    public = private.public_key()
-    signer = Signer(subject(role, found), private, x509.AuthorityKeyIdentifier.from_issuer_public_key(public))
-    key_der = keypair.public_der(public)
-    made = await engine.follow(private, signer.certificate(contents, new_serial(engine.now()), key_der, way))
-    certificate = x509.load_der_x509_certificate(made.der)
+    allowed, addresses = await _check_names(engine, request, role), _root_addresses(engine)
+    contents, _ = build_ca_contents(request, role, allowed, addresses)
+    private = await _select_key(engine, request)
+    way, key_der = _way(request, private), keypair.public_der(private.public_key())
+    contents = keep_existing_subject(contents, key_der, list_issuer_certificates(engine))
+    signing = _create_signer(contents, private).certificate(contents, new_serial(engine.now()), key_der, way)
+    made = await engine.follow(private, signing)
+    certificate = Certificate(made.der)
     with engine.view.transaction() as tx:
         key, _ = add_key(tx, private, request.get("key_name", ""))
         issuer, _ = add_issuer(tx, certificate, name, _algorithm(private, way))
@@ -142,7 +118,7 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     data = certificate_data(made, pem("CERTIFICATE", made.der), (), form)
     _add_exported(data, request, private, form)
     data |= {"issuer_id": issuer, "issuer_name": name, "key_id": key, "key_name": key_name}
-    response = Response(data=data, warnings=list(found.warnings))
+    response = Response(data=data, warnings=[*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)])
     _warn(response, contents, addresses)
     return response
 
@@ -155,14 +131,14 @@ def _issuer_name(engine: PKIEngine, request: Request) -> str:
 
 
 def _add_exported(data: dict[str, Any], request: Request, private: keypair.Private, form: str) -> None:
-    """Show the new key to who asked for it."""
-    if request.fields.get("exported") == "exported":
+    """Add the new private key to a response if the path exports it."""
+    if _get_key_source(request) == "exported":
         block = keypair.key_block(private, request.get("private_key_format"))
         add_private_key(data, block, keypair.kind_of(private).type, form)
 
 
 def _warn(response: Response, contents: Contents, addresses: Addresses) -> None:
-    if contents.subject == NOBODY:
+    if contents.subject == EMPTY_NAME.encoded:
         response.warn("This issuer certificate has no subject; many clients will refuse what it issues.")
     if addresses.is_empty:
         response.warn(MISSING)
@@ -182,28 +158,27 @@ def _algorithm(private: Private, way: SigningWay) -> str:
 
 
 async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
-    """A CSR, with which another authority makes an intermediate of this mount."""
-    form, role = check_format(request.get("format")), authority_role(request)
-    found = _decided(engine, request, role)
-    private = await _key(engine, request)
-    names = general_names(found)
-    extensions: list[tuple[x509.ExtensionType, bool]] = [(x509.SubjectAlternativeName(names), False)] if names else []
-    if request.get("add_basic_constraints", False):
-        extensions.append((x509.BasicConstraints(ca=True, path_length=None), True))
-    builder = x509.CertificateSigningRequestBuilder(
-        subject_name=subject(role, found),
-        extensions=[x509.Extension(each.oid, critical, each) for each, critical in extensions],
+    """Generate the CSR of an intermediate CA, for another CA to sign."""
+    form, role = check_format(request.get("format")), build_ca_role(request)
+    allowed = await _check_names(engine, request, role)
+    contents = build_csr_contents(request, role, allowed)
+    private = await _select_key(engine, request)
+    key_der = keypair.public_der(private.public_key())
+    contents = keep_existing_subject(contents, key_der, list_issuer_certificates(engine))
+    csr = await engine.run(
+        private, _create_signer(contents, private).sign_csr, contents.extensions, _way(request, private)
     )
-    options = signing_options(private, _way(request, private))
-    csr = await engine.run(private, lambda: builder.sign(private, **options))
     with engine.view.transaction() as tx:
         key, _ = add_key(tx, private, request.get("key_name", ""))
     await tx.commit()
-    text = pem("CERTIFICATE REQUEST", der_of(csr))
+    text = pem("CERTIFICATE REQUEST", csr)
     data: dict[str, Any] = {"certificate": text}
     _add_exported(data, request, private, form)
     shown = data.pop("certificate")
     response = Response(data={"csr": as_der(text) if form == "der" else shown, "key_id": key, **data})
+    response.warnings += [*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)]
+    if ExtensionOID.NAME_CONSTRAINTS in contents.extensions or request.get("max_path_length", -1) >= 0:
+        response.warn("The CSR only requests its constraints: sign it with use_csr_values=true, or repeat them there.")
     if engine.mount_addresses().is_empty:
         response.warn(
             f"{MISSING} Since this certificate is an intermediate, it might be useful to regenerate this certificate "
@@ -215,13 +190,14 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
 _NEW_KEY: Final[dict[str, Field]] = {
     **KEY_FIELDS,
     **FIELDS,
-    **SUBJECT_FIELDS,
-    **AUTHORITY_FIELDS,
+    **CA_FIELDS,
     **FORMAT_FIELDS,
     "exported": Text(
         "`internal`, `exported` to be shown the private key once, or `existing` for the key of `key_ref`."
     ),
     "key_ref": Text("The key that is used: `default`, its id or its name.", default="default"),
+    "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),
+    "managed_key_name": Ignored("managed keys are a feature of Vault Enterprise"),
 }
 _ROOT: Final[dict[str, Field]] = {**_NEW_KEY, "issuer_name": Text("Name of the issuer.")}
 _CSR: Final[dict[str, Field]] = {
@@ -239,7 +215,12 @@ PATHS = (
         for pattern in (
             "intermediate/generate/{exported}",
             "issuers/generate/intermediate/{exported}",
-            "intermediate/cross-sign",
         )
+    ),
+    Path(
+        _CROSS_SIGN,
+        fields={**_CSR, "exported": Ignored("this path always uses the existing key of key_ref", default="existing")},
+        update=generate_csr,
+        help="Generate a CSR for an existing key, for another CA to cross-sign.",
     ),
 )

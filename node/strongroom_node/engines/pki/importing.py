@@ -2,19 +2,18 @@
 
 from typing import Final
 
-from cryptography import x509
-
 from strongroom_node.engines.pki import keypair
 from strongroom_node.engines.pki.addresses import MISSING
-from strongroom_node.engines.pki.asking import pem_text
+from strongroom_node.engines.pki.certificate import Certificate, parse_certificate
+from strongroom_node.engines.pki.der import DERInvalid
 from strongroom_node.engines.pki.engine import PKIEngine, open_issuer
 from strongroom_node.engines.pki.keypair import Private
+from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, describe_label, explain_missing_pem, pem_text
 from strongroom_node.engines.pki.publishing import publish_missing
 from strongroom_node.engines.pki.registering import add_issuers, add_keys, crl_sign_warnings, verify_signatures
-from strongroom_node.sdk.certificates import UNREADABLE, Block, is_authority, pem, pem_blocks, readable
+from strongroom_node.sdk.certificates import Block, pem, pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
-from strongroom_node.sdk.keys import load_subject_key
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -24,19 +23,19 @@ BUNDLE_BYTES_MAX: Final = 1 << 20
 PARTS_MAX: Final = 64
 """Certificates and keys of one bundle; validating a key takes one signature, up to 40 ms in a thread."""
 
-_CERTIFICATE_LABELS: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
 _IMPORTED: Final = "data for import"
 _IGNORED_LABELS: Final = ("CRL", "X509 CRL", "EC PARAMETERS", "EC PARAMS")
 
 
-def read_bundle(text: str) -> tuple[list[x509.Certificate], list[Private]]:
+def read_bundle(text: str) -> tuple[list[Certificate], list[Private]]:
     """The authorities and keys of a PEM text. Raises BadRequest."""
     if len(text) > BUNDLE_BYTES_MAX:
         raise BadRequest(f"the bundle is larger than {BUNDLE_BYTES_MAX} bytes")
     try:
         blocks = [block for block in pem_blocks(text) if block.label not in _IGNORED_LABELS]
-    except ValueError as error:
-        raise BadRequest(f"error when parsing the bundle: invalid PEM data: {error}") from None
+    except ValueError:
+        cause = explain_missing_pem(text, "the bundle")
+        raise BadRequest(f"error when parsing the bundle: invalid PEM data: {cause}") from None
     if not 0 < len(blocks) <= PARTS_MAX:
         raise BadRequest(f"a bundle has 1 to {PARTS_MAX} certificates and keys, not {len(blocks)}")
     certificates = [_read_authority(number, block) for number, block in enumerate(blocks) if _is_certificate(block)]
@@ -44,20 +43,25 @@ def read_bundle(text: str) -> tuple[list[x509.Certificate], list[Private]]:
 
 
 def _is_certificate(block: Block) -> bool:
-    if block.label in _CERTIFICATE_LABELS:
+    if block.label in CERTIFICATE_LABELS:
         return True
     if block.label in keypair.PRIVATE_LABELS:
         return False
-    raise BadRequest(f"the bundle has a part that is neither a certificate nor a private key: {block.label}")
+    if block.label == "ENCRYPTED PRIVATE KEY":
+        raise BadRequest("the bundle has a private key that is encrypted with a password; decrypt it first")
+    raise BadRequest(
+        "the bundle has a part that is neither a certificate nor a private key: "
+        f"{describe_label(block.label) or 'a block'} ({block.label})"
+    )
 
 
-def _read_authority(number: int, block: Block) -> x509.Certificate:
+def _read_authority(number: int, block: Block) -> Certificate:
     try:
-        certificate = readable(x509.load_der_x509_certificate(block.der))
-        keypair.kind_of(load_subject_key(certificate))
-    except UNREADABLE as error:
+        certificate = parse_certificate(block.der)
+        keypair.kind_of(certificate.public_key())
+    except DERInvalid as error:
         raise BadRequest(f"Error parsing issuer {number}: {str(error)[:200]}") from None
-    if not is_authority(certificate):
+    if not certificate.is_ca:
         raise BadRequest(
             f"Error parsing issuer {number}: Refusing to import non-CA certificate\n{pem('CERTIFICATE', block.der)}\n"
         )

@@ -1,12 +1,13 @@
 """The certificates that were issued, and the ways to find them: by serial number, by name, by when they end."""
 
 from collections.abc import Iterable
+from ipaddress import ip_address
 from typing import Final
 
-from cryptography import x509
-
 from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.engine import CERTIFICATES
+from strongroom_node.engines.pki.extensions import DNS, IP, decode_alternative_names
 from strongroom_node.engines.pki.names import is_host, read_address
 from strongroom_node.engines.pki.serials import serial_key
 from strongroom_node.engines.pki.signing import Issued
@@ -26,16 +27,14 @@ def index_keys(ends: int, serial: str, names: Iterable[str]) -> list[str]:
     return [f"{ENDS}{max(0, ends):010x}/{serial}"] + [f"{NAMES}{name_folder(name)}/{serial}" for name in names]
 
 
-def names_of(certificate: x509.Certificate) -> list[str]:
+def names_of(certificate: Certificate) -> list[str]:
     """The host names and addresses by which a certificate is found.
 
     What is no host name, as a CSR may have it, is found by its serial number only.
     """
-    try:
-        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except x509.ExtensionNotFound:
-        return []
-    return found_by(names.get_values_for_type(x509.DNSName), map(str, names.get_values_for_type(x509.IPAddress)))
+    names = decode_alternative_names(certificate.extensions)
+    hosts = (name.content.decode() for name in names if name.tag == DNS)
+    return found_by(hosts, (str(ip_address(name.content)) for name in names if name.tag == IP))
 
 
 def found_by(hosts: Iterable[str], addresses: Iterable[str]) -> list[str]:
@@ -66,7 +65,7 @@ def delete_certificate(tx: Transaction, ends: int, serial: str) -> None:
     packed = tx.get(CERTIFICATES + serial)
     names: Iterable[str] = ()
     if packed is not None:
-        names = names_of(x509.load_der_x509_certificate(records.decode_certificate(packed).certificate))
+        names = names_of(Certificate(records.decode_certificate(packed).certificate))
         tx.delete(CERTIFICATES + serial)
     for key in index_keys(ends, serial, names):
         tx.delete(key)

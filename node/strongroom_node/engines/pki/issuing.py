@@ -4,35 +4,44 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
+from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki import keypair
 from strongroom_node.engines.pki.answers import FIELDS as FORMAT_FIELDS
 from strongroom_node.engines.pki.answers import add_private_key, certificate_data, check_format, texts_of
-from strongroom_node.engines.pki.asking import FIELDS, asked_for, filled_role, read_csr
-from strongroom_node.engines.pki.certifying import Issuing, certify, issuing_by
-from strongroom_node.engines.pki.constraints import Allowed, KeyKind, decide
-from strongroom_node.engines.pki.contents import CSR
+from strongroom_node.engines.pki.asking import CSR_FIELD, FIELDS, collect_names, filled_role
+from strongroom_node.engines.pki.certifying import Issuing, certify, evaluate_role, issuing_by, select_issuer
+from strongroom_node.engines.pki.constraints import Allowed, KeyKind, is_expensive
+from strongroom_node.engines.pki.contents import list_unknown_usages
+from strongroom_node.engines.pki.csr import CSR, read_csr
 from strongroom_node.engines.pki.engine import ROLES, OpenIssuer, PKIEngine
+from strongroom_node.engines.pki.extensions import decode_basic_constraints
 from strongroom_node.engines.pki.keys import make_key
 from strongroom_node.engines.pki.lifetimes import Refusal, shown_moment
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.revoking import LEASE
 from strongroom_node.engines.pki.together import Steps
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
+from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, StringList, Text
 from strongroom_node.sdk.intents import Write
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
 REFUSALS_MAX: Final = 20
+_OVERRIDDEN_BY_CSR: Final = {
+    "common_name": "use_csr_common_name",
+    "alt_names": "use_csr_sans",
+    "ip_sans": "use_csr_sans",
+    "uri_sans": "use_csr_sans",
+}
 
 
 async def issue(engine: PKIEngine, request: Request) -> Response | None:
     """A certificate with a new key, which is kept nowhere."""
     role = engine.role(request.fields["role"])
     wishes = request.has("key_type") or request.has("key_bits")
-    response = await _answered(engine, request, _with_kind(request, role), None)
+    response = await _issue_certificate(engine, request, _with_kind(request, role), None)
     if wishes and role.key_type != "any":
         response.warn("parameters key_type and key_bits ignored as role had specific values")
     return response
@@ -54,25 +63,56 @@ def _with_kind(request: Request, role: Role) -> Role:
 async def sign_csr(engine: PKIEngine, request: Request) -> Response | None:
     """A certificate for the key of a CSR, with the names that the role allows."""
     role = engine.role(request.fields["role"])
-    response = await _answered(engine, request, role, await engine.together.follow(read_csr(request.get("csr", ""))))
-    for field, setting in (("common_name", "use_csr_common_name"), ("alt_names", "use_csr_sans")):
-        if request.fields.get(field) and getattr(role, setting):
-            response.warn(f'the {field} field was provided but the role is set with "{setting}" set to true')
+    response = await _issue_certificate(
+        engine, request, role, await engine.together.follow(read_csr(request.get("csr", "")))
+    )
+    _warn_of_overridden_fields(request, role, response)
     return response
 
 
+def _warn_of_overridden_fields(request: Request, role: Role, response: Response) -> None:
+    for field, setting in _OVERRIDDEN_BY_CSR.items():
+        if request.fields.get(field) and getattr(role, setting):
+            response.warn(f'the {field} field was provided but the role is set with "{setting}" set to true')
+
+
 async def sign_verbatim(engine: PKIEngine, request: Request) -> Response | None:
-    """A certificate that says what the CSR says. Whoever may ask this may have one for any name."""
-    name = request.get("role", "")
+    """Sign a CSR with its own subject and extensions. A caller with access to this path can get any name."""
+    name = _get_role_name(request)
     role = verbatim_role(request, engine.role(name) if name else Role())
     csr = await engine.together.follow(read_csr(request.get("csr", "")))
-    return await _answered(engine, request, role, csr, is_verbatim=True)
+    response = await _issue_certificate(engine, request, role, csr, is_verbatim=True)
+    _warn_of_overridden_fields(request, role, response)
+    response.warnings += list_unknown_usages(role)
+    if not request.get("dry_run", False):
+        response.warnings += _list_omitted_extensions(csr)
+    return response
+
+
+def _list_omitted_extensions(csr: CSR) -> list[str]:
+    constraints = decode_basic_constraints(csr.extensions)
+    omitted = {
+        "Basic Constraints": constraints is not None and constraints.is_ca,
+        "Name Constraints": ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
+    }
+    return [
+        f"specified CSR contained a {name} extension that was ignored during issuance; sign-intermediate signs CAs"
+        for name, is_omitted in omitted.items()
+        if is_omitted
+    ]
+
+
+def _get_role_name(request: Request) -> str:
+    """Return the role in the path. Policies control that path segment, so the body cannot stand in for it."""
+    is_in_path = request.declaration is not None and request.declaration.pattern.endswith("{role}")
+    return str(request.fields["role"]) if is_in_path else ""
 
 
 def verbatim_role(request: Request, role: Role) -> Role:
     """A role that allows everything; of the one that is named, its times, its issuer and what is kept count."""
     return Role(
         allow_any_name=True,
+        allow_backdating=role.allow_backdating and role.not_before_bound == "permit",
         allowed_other_sans=("*",),
         allowed_serial_numbers=("*",),
         allowed_uri_sans=("*",),
@@ -104,13 +144,19 @@ def verbatim_role(request: Request, role: Role) -> Role:
 # --- the one way to a certificate
 
 
-async def _answered(
+async def _issue_certificate(
     engine: PKIEngine, request: Request, role: Role, csr: CSR | None, *, is_verbatim: bool = False
 ) -> Response:
-    """Decide, make the key, sign, store, answer. A dry run ends after the first."""
-    form, by = check_format(request.get("format")), issuing_by(engine, request.get("issuer_ref", role.issuer_ref))
-    asked, limits = asked_for(request, role, csr, is_verbatim=is_verbatim), engine.limits(by.issuer)
-    found = decide(filled_role(engine, request, role), asked, _caller(request), limits, by.now)
+    """Check the request against the role, generate a key if needed, sign and store. A dry run only checks."""
+    form = check_format(request.get("format"))
+    if is_verbatim:
+        by = await select_issuer(engine, request, role.issuer_ref)
+    else:  # the role chooses the issuer, unless the path does
+        by = issuing_by(
+            engine, request.get("issuer_ref") if request.relative.startswith("issuer/") else role.issuer_ref
+        )
+    asked, limits = collect_names(request, role, csr, is_verbatim=is_verbatim), engine.limits(by.issuer)
+    found = await evaluate_role(engine, filled_role(engine, request, role), asked, _caller(request), limits, by.now)
     if isinstance(found, Allowed) and (warnings := _not_believed(by.way, found.hosts)):
         found = msgspec.structs.replace(found, warnings=(*found.warnings, *warnings))
     if request.get("dry_run", False):
@@ -124,10 +170,11 @@ async def _answered(
     key: CSR | keypair.Private
     if csr is None:
         key = await make_key(engine, KeyKind(role.key_type, role.key_bits))
-        by = issuing_by(engine, by.name)  # it may have been revoked meanwhile
     else:
         key = csr
-    made = _made(request, by, role, found, key, form, is_verbatim=is_verbatim)
+    if csr is None or is_expensive(role, asked):
+        by = issuing_by(engine, by.name)  # it may have been revoked meanwhile
+    made = _build_response_data(request, by, role, found, key, form, is_verbatim=is_verbatim)
     data, store = await engine.follow(by.signer.private, made)
     if secret is not None:
         secret.internal["serial_number"] = data["serial_number"]
@@ -136,7 +183,7 @@ async def _answered(
     return response
 
 
-def _made(
+def _build_response_data(
     request: Request,
     by: Issuing,
     role: Role,
@@ -153,13 +200,14 @@ def _made(
         block = keypair.key_block(key, request.get("private_key_format"))
         public, verbatim = keypair.public_beside(key, block), None
         yield
-    made, store = yield from certify(by, role, allowed, public, (request.get("role", ""), _caller(request)), verbatim)
+    made, store = yield from certify(by, role, allowed, public, (_get_role_name(request), _caller(request)), verbatim)
     yield
     chain = texts_of(by.way, without_roots=request.get("remove_roots_from_chain", False))
     data = certificate_data(made, by.issuer.text, chain, form)
     if block is not None:
         add_private_key(data, block, role.key_type, form)
     data["not_before"] = allowed.lifetime.begins
+    data["authority_key_id"] = (by.signer.key_id.key_identifier or b"").hex(":")
     return data, store
 
 
@@ -199,6 +247,8 @@ _COMMON: Final[dict[str, Field]] = {
     **FIELDS,
     **FORMAT_FIELDS,
     "role": Text("Name of the role."),
+    "issuer_ref": Ignored("the role chooses the issuer; use the path issuer/<ref>/... for another", default="default"),
+    "cert_metadata": Ignored("certificate metadata is a feature of Vault Enterprise, and is not stored"),
     "remove_roots_from_chain": Bool("Whether the chain is shown without its root."),
     "dry_run": Bool("Answer what would be issued, or every reason why nothing would be. Nothing is made."),
 }
@@ -207,9 +257,10 @@ _ISSUE: Final[dict[str, Field]] = {
     "key_type": Text("Type of the new key, if the role allows any."),
     "key_bits": Int("Its bits; 0 for the type's usual ones."),
 }
-_SIGN: Final[dict[str, Field]] = {**_COMMON, "csr": Text("The CSR in PEM.", required=True)}
+_SIGN: Final[dict[str, Field]] = {**_COMMON, "csr": CSR_FIELD}
 _VERBATIM: Final[dict[str, Field]] = {
     **_SIGN,
+    "issuer_ref": Text("The issuer that signs, if the caller may also use issuer/<ref>/sign-verbatim."),
     "key_usage": StringList("What the key is for.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
     "ext_key_usage": StringList("What else the certificate is for, by name."),
     "ext_key_usage_oids": StringList("What else it is for, by OID."),
@@ -217,6 +268,7 @@ _VERBATIM: Final[dict[str, Field]] = {
     "use_pss": Bool("Whether an RSA issuer signs with PSS."),
     "basic_constraints_valid_for_non_ca": Bool("Whether the certificate says that it is no authority's."),
 }
+_NO_ROLE: Final[dict[str, Field]] = {"role": Ignored("name the role in the path, as sign-verbatim/<role>")}
 _ISSUER: Final[dict[str, Field]] = {"issuer_ref": Text("The issuer that signs: `default`, its id or its name.")}
 
 
@@ -228,7 +280,7 @@ def _writes(engine: PKIEngine, names: Mapping[str, str]) -> bool:
 
 
 def _paths() -> Iterator[Path]:
-    """Each path twice: with the role's issuer, and with one that the URL names. A body cannot choose it."""
+    """Each path twice: with the role's issuer, and with one that the URL names."""
     for prefix, more in (("", {}), ("issuer/{issuer_ref}/", _ISSUER)):
         yield Path(
             prefix + "issue/{role}",
@@ -246,10 +298,10 @@ def _paths() -> Iterator[Path]:
             writes=_writes,
             help="Sign a CSR.",
         )
-        for pattern in ("sign-verbatim", "sign-verbatim/{role}"):
+        for pattern, role in (("sign-verbatim", _NO_ROLE), ("sign-verbatim/{role}", {})):
             yield Path(
                 prefix + pattern,
-                fields={**_VERBATIM, **more},
+                fields={**_VERBATIM, **role, **more},
                 update=sign_verbatim,
                 where=Where.ANY,
                 writes=_writes,

@@ -6,7 +6,6 @@ import msgspec
 from cryptography import x509
 
 from strongroom_node.engines.pki import keypair, records
-from strongroom_node.engines.pki.asking import pem_text
 from strongroom_node.engines.pki.constraints import KeyKind
 from strongroom_node.engines.pki.engine import (
     ISSUER_DIRECTORY,
@@ -17,6 +16,7 @@ from strongroom_node.engines.pki.engine import (
     directory,
     open_issuer,
 )
+from strongroom_node.engines.pki.pem_input import pem_text, select_block
 from strongroom_node.engines.pki.publishing import publish_missing
 from strongroom_node.engines.pki.registering import (
     add_key,
@@ -82,6 +82,7 @@ async def make_key(engine: PKIEngine, kind: KeyKind) -> keypair.Private:
 async def bring(engine: PKIEngine, request: Request) -> Response | None:
     """Import a key."""
     text = pem_text(request, "pem_bundle", "data for import")
+    select_block(text, "pem_bundle", keypair.PRIVATE_LABELS, "the key cannot be read")
     try:
         blocks = [block for block in pem_blocks(text) if block.label in keypair.PRIVATE_LABELS]
     except ValueError as error:

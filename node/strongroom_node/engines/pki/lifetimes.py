@@ -82,7 +82,7 @@ def shown_moment(seconds: int) -> str:
 
 def lifetime(role: Role, wish: Wish, limits: Limits, now: int) -> Lifetime:
     """The times of a certificate. Raises Refused."""
-    begins = _begin(role, wish, now)
+    begins, backdating = _choose_not_before(role, wish, now)
     ends, warnings = _end(role, wish, limits, now)
     if limits.issuer_ends is not None:
         ends = _within_issuer(ends, limits.issuer_ends, limits.behavior, now)
@@ -92,15 +92,16 @@ def lifetime(role: Role, wish: Wish, limits: Limits, now: int) -> Lifetime:
             f"notAfter of {shown_moment(ends)} that is beyond the maximum timestamp of {role.not_after_bound}",
             f"not_after_bound: no certificate ends after {role.not_after_bound}",
         )
-    return Lifetime(begins, ends, warnings)
+    return Lifetime(begins, ends, warnings + backdating)
 
 
-def _begin(role: Role, wish: Wish, now: int) -> int:
-    usual = max(now - (role.not_before_duration or 30), _EARLIEST)
+def _choose_not_before(role: Role, wish: Wish, now: int) -> tuple[int, tuple[str, ...]]:
+    """Return the start of the validity period, and warnings. Raises Refused."""
+    default = max(now - (role.not_before_duration or 30), _EARLIEST)
     if role.not_before:
-        return read_moment(role.not_before, "not_before")
+        return read_moment(role.not_before, "not_before"), ()
     if not wish.not_before:
-        return usual
+        return default, ()
     if role.not_before_bound == "forbid":
         raise Refused(
             "not_before_bound is set to forbid. not_before cannot be provided.",
@@ -114,7 +115,13 @@ def _begin(role: Role, wish: Wish, now: int) -> int:
             f"{format_duration(role.not_before_duration)}",
             "not_before_bound: a certificate begins at most not_before_duration ago",
         )
-    return begins
+    if begins < default and role.not_before_bound == "permit" and not role.allow_backdating:
+        warning = (
+            f"not_before was moved to {shown_moment(default)}: the role backdates certificates by at most "
+            "not_before_duration, unless it has allow_backdating=true"
+        )
+        return default, (warning,)
+    return begins, ()
 
 
 def _end(role: Role, wish: Wish, limits: Limits, now: int) -> tuple[int, tuple[str, ...]]:

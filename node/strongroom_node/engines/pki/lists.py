@@ -11,9 +11,21 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, utils
 
-from strongroom_node.engines.pki.der import SEQUENCE, bits, content_at, element, header, integer, part, time
+from strongroom_node.engines.pki.der import (
+    SEQUENCE,
+    bits,
+    content_at,
+    element,
+    header,
+    integer,
+    part,
+    replace_part,
+    time,
+)
 from strongroom_node.engines.pki.signing import Signer, SigningWay, moment, signing_options
 
+ISSUER_FIELD: Final = 2
+"""Position of the issuer in a TBSCertList. The name is put there afterwards, because the library would re-encode it."""
 _REASON: Final = bytes.fromhex("300c300a0603551d1504030a01")
 """Everything of an entry's extensions but the reason itself, which is the last byte."""
 
@@ -50,14 +62,15 @@ def entry(serial: int, revoked: int, reason: int = 0) -> bytes:
 def make_frame(signer: Signer, way: SigningWay, number: int, times: tuple[int, int], base: int | None = None) -> Frame:
     """The frame of a list with that number, from one time to the other; `base` is the list that a delta changes."""
     builder = (
-        x509.CertificateRevocationListBuilder(signer.name, moment(times[0]), moment(times[1]))
+        x509.CertificateRevocationListBuilder(x509.Name([]), moment(times[0]), moment(times[1]))
         .add_extension(signer.key_id, critical=False)
         .add_extension(x509.CRLNumber(number), critical=False)
     )
     if base is not None:
         builder = builder.add_extension(x509.DeltaCRLIndicator(base), critical=True)
     options = signing_options(signer.private, way)
-    signed = builder.sign(signer.private, **options).tbs_certlist_bytes
+    template = builder.sign(signer.private, **options).tbs_certlist_bytes
+    signed = replace_part(template, ISSUER_FIELD, signer.name.public_bytes())
     extensions = part(signed, 5)  # behind version, algorithm, issuer and two times
     return Frame(signed[content_at(signed) : -len(extensions)], extensions, part(signed, 1))
 

@@ -1,4 +1,4 @@
-"""How host names, email addresses and wildcards are written. Pure."""
+"""Check the syntax of host names, wildcards, email addresses, IP addresses and URIs. Pure."""
 
 import re
 from functools import lru_cache
@@ -13,6 +13,16 @@ _HOST: Final = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")
 _HOSTS_MAX: Final = 256
 """Names that are known: a name is looked at up to four times on its way into a certificate and the inventory."""
 _WILD_LABEL: Final = re.compile(rf"(?:{_LABEL})?\*(?:{_LABEL})?")
+_ATOM: Final = r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~-]+"
+_MAILBOX: Final = re.compile(rf'(?:{_ATOM}(?:\.{_ATOM})*|"(?:[ !#-\[\]-~]|\\[ -~])+")@[\w-]+(?:\.[\w-]+)*', re.ASCII)
+"""RFC 5321, section 4.1.2, which RFC 5280, section 4.2.1.6, requires."""
+_URI: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://(?P<authority>[^/?#]*))?(?P<path>[^?#]*)[^#]*(?P<fragment>.*)")
+_AUTHORITY: Final = re.compile(
+    r"(?:[\w.:~!$&'()*+,;=%@-]*@)?(?:\[(?P<address>[^\]]*)\]|(?P<host>[\w.~!$&'()*+,;=-]*))(?::[0-9]*)?", re.ASCII
+)
+"""RFC 3986, section 3.2."""
+_VISIBLE: Final = re.compile(r"[!-~]*")
+_BAD_ESCAPE: Final = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 HOST_CHARACTERS_MAX: Final = 253
@@ -81,6 +91,34 @@ def _is_host(text: str) -> bool:
     return _HOST.fullmatch(text) is not None
 
 
+def is_unusual_host(text: str, *, allow_underscore: bool) -> bool:
+    """Return whether a name is a host name apart from a partial wildcard (`web*.example.com`) or underscores."""
+    plain = text.replace("_", "x") if allow_underscore else text
+    label, _, parent = plain.partition(".")
+    return is_host(plain) or (is_wild_label(label) and "*" not in parent and is_host(parent))
+
+
+def is_mailbox(text: str) -> bool:
+    """Return whether a text is an email address that a SAN can hold."""
+    return _MAILBOX.fullmatch(text) is not None
+
+
+def is_uri(text: str) -> bool:
+    """Return whether a text is an absolute URI that Go can parse; Go rejects a certificate with any other."""
+    match = _URI.fullmatch(text) if _VISIBLE.fullmatch(text) else None
+    if match is None:
+        return False
+    authority, path = match["authority"] or "", match["path"]
+    if _BAD_ESCAPE.search(f"{authority} {path if path.startswith('/') else ''} {match['fragment']}"):
+        return False
+    parts = _AUTHORITY.fullmatch(authority)
+    if parts is None:
+        return False
+    if parts["address"] is not None:
+        return isinstance(read_address(parts["address"].partition("%25")[0]), IPv6Address)
+    return not parts["host"] or "" not in parts["host"].split(".")
+
+
 def is_wild_label(label: str) -> bool:
     """True for a first label with one `*`: `*`, `web*`, `*-1`, `w*b`."""
     return len(label) <= LABEL_CHARACTERS_MAX and _WILD_LABEL.fullmatch(label) is not None
@@ -97,6 +135,8 @@ def read_address(text: str) -> IPv4Address | IPv6Address | None:
 
 
 def written_address(text: str) -> str:
-    """An IP address in the one way in which certificates are compared; "" if the text is none."""
+    """Return the canonical form of an IP address, or "" if the text is none. An IPv4-mapped address becomes IPv4."""
     address = read_address(text)
+    if isinstance(address, IPv6Address):
+        address = address.ipv4_mapped or address
     return "" if address is None else str(address)

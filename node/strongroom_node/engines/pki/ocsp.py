@@ -141,7 +141,7 @@ def _signed(
         revocation_time=None if known is None else moment(known.time),
         revocation_reason=None if known is None else _REASONS.get(known.reason),
     )
-    builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, issuer.certificate)
+    builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, issuer.responder)
     if nonce is not None:
         builder = builder.add_extension(nonce, critical=False)
     private: Any = lister.signer.private

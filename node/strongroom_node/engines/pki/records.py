@@ -62,6 +62,10 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_
     use_csr_common_name: bool = True
     use_csr_sans: bool = True
     use_pss: bool = False
+    serial_number_source: str = "json-csr"
+    allow_backdating: bool = False
+    unused_key_bits: int = 0
+    """`key_bits` as written, for a key type that has no size. Older nodes would enforce it if it were in `key_bits`."""
 
 
 class Addresses(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -4,10 +4,10 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
-from cryptography import x509
 from cryptography.x509.oid import PublicKeyAlgorithmOID
 
 from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.chains import Verified, find_chains
 from strongroom_node.engines.pki.engine import (
     CRL_SIGNING,
@@ -22,9 +22,9 @@ from strongroom_node.engines.pki.engine import (
     directory,
     open_issuer,
 )
+from strongroom_node.engines.pki.extensions import decode_key_usage
 from strongroom_node.engines.pki.keypair import PSS_ONLY, Private, private_der, public_der
 from strongroom_node.engines.pki.records import USAGES, Directory, Issuer, Key
-from strongroom_node.sdk.certificates import der_of
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names import is_name
 from strongroom_storage.crypto.entropy import random_uuid
@@ -118,10 +118,10 @@ def _open_issuers(store: StorageView | Transaction) -> dict[str, OpenIssuer]:
     return {issuer_id: open_issuer(store, issuer_id) for issuer_id in directory(store, ISSUER_DIRECTORY).names}
 
 
-def _check_can_sign(certificate: x509.Certificate) -> None:
+def _check_can_sign(certificate: Certificate) -> None:
     """Reject a CA whose signatures clients would not verify. Without its key it may still be part of a chain."""
     if certificate.public_key_algorithm_oid == PublicKeyAlgorithmOID.RSASSA_PSS:
-        raise BadRequest(f"unable to use the issuer {certificate.subject.rfc4514_string()[:200]}: {PSS_ONLY}")
+        raise BadRequest(f"unable to use the issuer {str(certificate.subject)[:200]}: {PSS_ONLY}")
 
 
 def _update_default(tx: Transaction, signing: Sequence[str], *, are_new: bool) -> None:
@@ -139,7 +139,7 @@ def _update_default(tx: Transaction, signing: Sequence[str], *, are_new: bool) -
     tx.put(ISSUER_DIRECTORY, records.encode(msgspec.structs.replace(known, default=default)))
 
 
-def add_issuer(tx: Transaction, certificate: x509.Certificate, name: str = "", algorithm: str = "") -> tuple[str, bool]:
+def add_issuer(tx: Transaction, certificate: Certificate, name: str = "", algorithm: str = "") -> tuple[str, bool]:
     """Store one issuer, and return its id and whether it is new."""
     (result,) = add_issuers(tx, {random_uuid(): certificate}, {}, name, algorithm).items()
     return result
@@ -147,7 +147,7 @@ def add_issuer(tx: Transaction, certificate: x509.Certificate, name: str = "", a
 
 def add_issuers(
     tx: Transaction,
-    certificates: Mapping[str, x509.Certificate],
+    certificates: Mapping[str, Certificate],
     verified: Verified,
     name: str = "",
     algorithm: str = "",
@@ -163,12 +163,12 @@ def add_issuers(
     _put_names(tx, ISSUER_DIRECTORY, dict.fromkeys(added, name))
     for issuer_id in added:
         certificate = certificates[issuer_id]
-        key = key_ids.get(public_der(certificate.public_key()), "")  # type: ignore[arg-type]  # its type was checked
+        key = key_ids.get(public_der(certificate.public_key()), "")
         if key:
             _check_can_sign(certificate)
             signing.append(issuer_id)
         issuer = Issuer(
-            certificate=der_of(certificate),
+            certificate=certificate.der,
             key=key,
             usage=default_usage(certificate),
             revocation_signature_algorithm=algorithm,
@@ -179,24 +179,22 @@ def add_issuers(
     return is_new
 
 
-def _match_existing(issuers: Mapping[str, OpenIssuer], certificates: Mapping[str, x509.Certificate]) -> dict[str, bool]:
+def _match_existing(issuers: Mapping[str, OpenIssuer], certificates: Mapping[str, Certificate]) -> dict[str, bool]:
     """Return the id under which each distinct certificate is or will be stored, and whether it is new."""
     ids = {issuer.stored.certificate: issuer_id for issuer_id, issuer in issuers.items()}
-    matched = [ids.setdefault(der_of(certificate), new_id) for new_id, certificate in certificates.items()]
+    matched = [ids.setdefault(certificate.der, new_id) for new_id, certificate in certificates.items()]
     return {issuer_id: issuer_id not in issuers for issuer_id in matched}
 
 
-def default_usage(certificate: x509.Certificate) -> tuple[str, ...]:
+def default_usage(certificate: Certificate) -> tuple[str, ...]:
     """Return all usages that a CA certificate permits."""
     return USAGES if has_crl_sign(certificate) else tuple(usage for usage in USAGES if usage != CRL_SIGNING)
 
 
-def has_crl_sign(certificate: x509.Certificate) -> bool:
+def has_crl_sign(certificate: Certificate) -> bool:
     """Tell whether clients accept CRLs from a CA: its key usage has cRLSign, or is absent (RFC 5280, 6.3.3)."""
-    try:
-        return certificate.extensions.get_extension_for_class(x509.KeyUsage).value.crl_sign
-    except x509.ExtensionNotFound:
-        return True
+    usages = decode_key_usage(certificate.extensions)
+    return usages is None or "CRLSign" in usages
 
 
 def crl_sign_warnings(engine: PKIEngine, key_ids: Collection[str]) -> list[str]:
@@ -209,7 +207,7 @@ def crl_sign_warnings(engine: PKIEngine, key_ids: Collection[str]) -> list[str]:
 
 
 async def verify_signatures(
-    engine: PKIEngine, added: Mapping[str, x509.Certificate], removed: Collection[str] = ()
+    engine: PKIEngine, added: Mapping[str, Certificate], removed: Collection[str] = ()
 ) -> Verified:
     """Verify in a thread the signatures that `update_chains` will need after issuers are added or removed.
 

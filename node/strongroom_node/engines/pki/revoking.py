@@ -3,11 +3,10 @@
 from typing import Any, Final
 
 import msgspec
-from cryptography import x509
 
 from strongroom_node.engines.pki import keypair, records
-from strongroom_node.engines.pki.asking import pem_text
-from strongroom_node.engines.pki.chains import is_signed_by
+from strongroom_node.engines.pki.certificate import Certificate, parse_certificate
+from strongroom_node.engines.pki.der import DERInvalid
 from strongroom_node.engines.pki.engine import (
     CERTIFICATES,
     ISSUER_DIRECTORY,
@@ -22,21 +21,22 @@ from strongroom_node.engines.pki.inventory import entries_of, names_of, put_cert
 from strongroom_node.engines.pki.issuers import describe_issuer
 from strongroom_node.engines.pki.lifetimes import shown_moment
 from strongroom_node.engines.pki.lists import entry
+from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, pem_text, select_block
 from strongroom_node.engines.pki.publishing import REVOKED, find_lister, new_key, publish_with, put_new
 from strongroom_node.engines.pki.records import Revoked
 from strongroom_node.engines.pki.registering import NO_CRL_SIGN, has_crl_sign, put_issuer
 from strongroom_node.engines.pki.serials import read_serial, serial_key, serial_text
 from strongroom_node.engines.pki.signing import issued
-from strongroom_node.sdk.certificates import UNREADABLE, pem_blocks, readable
+from strongroom_node.sdk.certificates import pem_blocks
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
-from strongroom_node.sdk.keys import load_subject_key
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
+_KEY_REQUIRED: Final = "Must have private key to revoke via the /revoke-with-key path"
 _NO_KEY: Final = "provided private key does not match certificate's public key"
 _HAS_ENDED: Final = (
     "certificate with serial {} already expired; refusing to add to CRL. Enable 'AllowExpiredCertRevocation' to allow "
@@ -67,11 +67,13 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
     except ValueError:
         blocks = []
     if len(blocks) != 1:
-        raise BadRequest("Must have private key to revoke via the /revoke-with-key path.")
+        if text := request.get("private_key", ""):
+            select_block(text, "private_key", keypair.PRIVATE_LABELS, _KEY_REQUIRED)
+        raise BadRequest(f"{_KEY_REQUIRED}.")
     private = keypair.parse_private(blocks[0])
     try:
-        is_same_key = private.public_key() == load_subject_key(certificate)
-    except UNREADABLE:
+        is_same_key = private.public_key() == certificate.public_key()
+    except DERInvalid:
         is_same_key = False
     if not is_same_key:
         raise BadRequest(_NO_KEY)
@@ -80,7 +82,7 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
     return await revoke_certificate(engine, certificate, issuer)
 
 
-async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[x509.Certificate, str]:
+async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Certificate, str]:
     """Return the certificate that a request names, and the id of its issuer. Raises BadRequest."""
     number, text = str(request.get("serial_number", "")), str(request.get("certificate", ""))
     if not number and not text:
@@ -94,28 +96,29 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[x509.C
             raise BadRequest(f"certificate with serial {number[:64]} not found.")
         return found
     text = pem_text(request, "certificate", "certificate data")
+    block = select_block(text, "certificate", CERTIFICATE_LABELS, "certificate contains no PEM data")
     try:
-        certificate = readable(x509.load_der_x509_certificate(pem_blocks(text)[0].der))
-    except (*UNREADABLE, IndexError):
-        raise BadRequest("certificate contains no PEM data, or cannot be read") from None
+        certificate = parse_certificate(block.der)
+    except DERInvalid as error:
+        raise BadRequest(f"certificate cannot be read: {error}") from None
     return certificate, await _find_signing_issuer(engine, certificate)
 
 
-def find_stored(engine: PKIEngine, serial: int) -> tuple[x509.Certificate, str] | None:
+def find_stored(engine: PKIEngine, serial: int) -> tuple[Certificate, str] | None:
     """A stored certificate and the id of its issuer."""
     packed = engine.view.get(CERTIFICATES + serial_key(serial))
     if packed is None:
         return None
     stored = records.decode_certificate(packed)
-    certificate = x509.load_der_x509_certificate(stored.certificate)
+    certificate = Certificate(stored.certificate)
     return certificate, stored.issuer
 
 
-async def _find_signing_issuer(engine: PKIEngine, certificate: x509.Certificate) -> str:
+async def _find_signing_issuer(engine: PKIEngine, certificate: Certificate) -> str:
     """Return the id of the issuer that signed a certificate. Raises BadRequest if the mount has none."""
     issuers = {name: engine.issuer(name).certificate for name in engine.issuers().names}
     # In a thread, because all issuers of a mount may have the same subject.
-    signers = (name for name, issuer in issuers.items() if is_signed_by(certificate, issuer))
+    signers = (name for name, issuer in issuers.items() if certificate.is_signed_by(issuer))
     if name := await engine.system.run_blocking(next, signers, ""):
         return str(name)
     raise BadRequest(
@@ -125,7 +128,7 @@ async def _find_signing_issuer(engine: PKIEngine, certificate: x509.Certificate)
 
 
 async def revoke_certificate(
-    engine: PKIEngine, certificate: x509.Certificate, issuer: str, reason: int = 0
+    engine: PKIEngine, certificate: Certificate, issuer: str, reason: int = 0
 ) -> Response | None:
     """Revoke a certificate, and wait for a list that says so unless lists are made by time. Twice is once."""
     serial, config, now = serial_key(certificate.serial_number), engine.list_config(), engine.now()

@@ -1,21 +1,21 @@
 """Roles: what may be issued, and to whom."""
 
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.constraints import read_other
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
-from strongroom_node.engines.pki.keypair import wanted_hash_bits, wanted_kind
+from strongroom_node.engines.pki.keypair import HASHES, wanted_hash_bits, wanted_kind
 from strongroom_node.engines.pki.lifetimes import NOT_AFTER_BOUNDS, NOT_BEFORE_BOUNDS, Refused, read_moment
 from strongroom_node.engines.pki.names import NameInvalid
 from strongroom_node.engines.pki.policies import Policies, read_oid, read_policy
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.cidr import parse_blocks
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
 from strongroom_node.sdk.records import updated
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -32,21 +32,32 @@ _LEASES: Final = (
 
 async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Make a role, or put another in its place; PATCH changes what is given."""
-    role = await ROLES.change(engine, request, _changed)
-    response = Response(data=records.shown(role))
+    role = await ROLES.change(engine, request, _apply_request)
+    response = Response(data=describe_role(role))
     _warn(engine, role, response)
     return response
 
 
-def _changed(before: Role | None, request: Request) -> Role:
+def describe_role(role: Role) -> dict[str, Any]:
+    """Return a role as it was written."""
+    data = records.shown(role)
+    data["key_bits"] = data.pop("unused_key_bits") or role.key_bits
+    return data
+
+
+def _apply_request(before: Role | None, request: Request) -> Role:
     is_patch = request.operation is Operation.PATCH
     if is_patch and before is None:
         raise BadRequest(f"unable to fetch role entry to patch: {request.fields['name']}")
-    bits = (
-        {} if not request.has("key_type") else {name: request.get(name, 0) for name in ("key_bits", "signature_bits")}
-    )
-    times = {name: int(request.fields[name]) for name in _DURATIONS if request.has(name)}
-    return checked(updated(before if is_patch and before is not None else Role(), request, **bits, **times))
+    role = before if is_patch and before is not None else Role(signature_bits=0)
+    changes: dict[str, Any] = {name: int(request.fields[name]) for name in _DURATIONS if request.has(name)}
+    if request.has("key_type"):
+        changes |= {name: request.get(name, 0) for name in ("key_bits", "signature_bits")}
+    else:
+        changes["key_bits"] = request.get("key_bits", role.unused_key_bits or role.key_bits)
+    if request.has("not_before_bound") and not request.has("allow_backdating"):
+        changes["allow_backdating"] = request.fields["not_before_bound"] == "permit"
+    return validate_role(updated(role, request, **changes))
 
 
 def _warn(engine: PKIEngine, role: Role, response: Response) -> None:
@@ -61,25 +72,28 @@ def _warn(engine: PKIEngine, role: Role, response: Response) -> None:
         response.warn(_LEASES)
 
 
-def checked(role: Role) -> Role:
-    """The same role, with what follows from its settings. Raises BadRequest for what no certificate could fulfil."""
+def validate_role(role: Role) -> Role:
+    """Return the role in its stored form. Raises BadRequest for settings that no certificate could satisfy."""
+    if sum(len(value) for value in msgspec.structs.astuple(role) if isinstance(value, tuple)) > ITEMS_MAX:
+        raise BadRequest(f"the lists of a role have more than {ITEMS_MAX} items together")
+    if role.serial_number_source not in {"", "json-csr", "json"}:
+        raise BadRequest(f"unknown serial_number_source {role.serial_number_source[:64]}: use json-csr or json")
     if role.ttl > role.max_ttl > 0:
         raise BadRequest('"ttl" value must be less than "max_ttl" value')
-    kind = wanted_kind(role.key_type, role.key_bits)
+    kind, hash_bits = wanted_kind(role.key_type, role.key_bits), role.signature_bits
     for text in role.ext_key_usage_oids:
         read_oid(text)
     for text in role.policy_identifiers:
         read_policy(text)
     _check_others(role)
     _check_times(role)
-    if sum(len(value) for value in msgspec.structs.astuple(role) if isinstance(value, tuple)) > ITEMS_MAX:
-        raise BadRequest(f"the lists of a role have more than {ITEMS_MAX} items together")
     if any(len(country) != 2 for country in role.country):
         raise BadRequest("country has codes of two letters, such as DE")
     return msgspec.structs.replace(
         role,
         key_bits=kind.bits,
-        signature_bits=wanted_hash_bits(kind.type, role.signature_bits),
+        unused_key_bits=0 if kind.bits else role.key_bits,
+        signature_bits=hash_bits if hash_bits == 0 or hash_bits in HASHES else wanted_hash_bits(kind.type, hash_bits),
         generate_lease=role.generate_lease and not role.no_store,
         issuer_ref=role.issuer_ref or "default",
         cn_validations=_validations(role.cn_validations),
@@ -124,6 +138,7 @@ def _validations(given: tuple[str, ...]) -> tuple[str, ...]:
 
 _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the role."),
+    "backend": Ignored("the mount is the one in the path"),
     "issuer_ref": Text("The issuer that signs: `default`, its id or its name.", default="default"),
     # --- names
     "allowed_domains": StringList("Domains that certificates may be for."),
@@ -147,6 +162,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "allowed_uri_sans_template": Bool("Whether `allowed_uri_sans` has identity templates."),
     "allowed_other_sans": StringList("Patterns of other names, as <oid>;UTF8:<pattern>; * for all."),
     "allowed_serial_numbers": StringList("Patterns of serial numbers in the subject."),
+    "serial_number_source": Text(
+        "Source of the subject's serial number: json-csr (the request, else the CSR) or json.", default="json-csr"
+    ),
     "allowed_user_ids": StringList("Patterns of user ids in the subject."),
     "use_csr_common_name": Bool("Whether the common name is that of the CSR.", default=True),
     "use_csr_sans": Bool("Whether the alternative names are those of the CSR.", default=True),
@@ -156,6 +174,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "not_before_duration": Duration("How long before now they begin, for clocks that are late.", default=30),
     "not_before": Text("When every certificate begins."),
     "not_before_bound": Text("Whether a request may say that: permit, duration or forbid.", default="permit"),
+    "allow_backdating": Bool(
+        "Whether a request's `not_before` may precede `not_before_duration`. Writing `not_before_bound=permit` sets it."
+    ),
     "not_after": Text("When every certificate ends."),
     "not_after_bound": Text("Whether a request may say that: permit, ttl-limited, forbid or a time.", default="permit"),
     # --- keys and usages
@@ -188,7 +209,7 @@ _FIELDS: Final[dict[str, Field]] = {
 _LIST, _ONE = ROLES.paths(
     "roles/{name}",
     fields=_FIELDS,
-    describe=records.shown,
+    describe=describe_role,
     write=write,
     help="Make, read, change and delete roles.",
     list_help="List the names of roles.",

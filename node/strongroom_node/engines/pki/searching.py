@@ -6,6 +6,7 @@ from typing import Any, Final
 from cryptography import x509
 
 from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.inventory import ENDS, NAMES, name_folder, names_of
 from strongroom_node.engines.pki.lifetimes import Refused, read_moment, shown_moment
@@ -68,15 +69,12 @@ def _described(engine: PKIEngine, serial: str) -> dict[str, Any] | None:
     if packed is None:
         return None
     stored = records.decode_certificate(packed)
-    return _shown(engine, serial, stored, x509.load_der_x509_certificate(stored.certificate))
+    return _shown(engine, serial, stored, Certificate(stored.certificate))
 
 
-def _shown(
-    engine: PKIEngine, serial: str, stored: records.Certificate, certificate: x509.Certificate
-) -> dict[str, Any]:
-    common = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+def _shown(engine: PKIEngine, serial: str, stored: records.Certificate, certificate: Certificate) -> dict[str, Any]:
     return {
-        "common_name": str(common[-1].value) if common else "",
+        "common_name": certificate.subject.get(x509.NameOID.COMMON_NAME),
         "names": names_of(certificate),
         "not_before": shown_moment(int(certificate.not_valid_before_utc.timestamp())),
         "not_after": shown_moment(int(certificate.not_valid_after_utc.timestamp())),
@@ -108,7 +106,7 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
         stored = records.decode_certificate(packed)
         if (issuer and stored.issuer != issuer) or (request.has("role") and stored.role != request.fields["role"]):
             continue
-        certificate = x509.load_der_x509_certificate(stored.certificate)
+        certificate = Certificate(stored.certificate)
         ends = int(certificate.not_valid_after_utc.timestamp())
         if ends < now or (until and ends >= until):
             if until and not request.has("name"):
@@ -148,7 +146,7 @@ def _places(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
         after = keys[-1]
 
 
-def _is_replaced(engine: PKIEngine, certificate: x509.Certificate, ends: int, latest: dict[str, list[str]]) -> bool:
+def _is_replaced(engine: PKIEngine, certificate: Certificate, ends: int, latest: dict[str, list[str]]) -> bool:
     """True if a certificate that ends later has all names of this one. `latest` keeps the last of each name."""
     names = names_of(certificate)
     if not names:
@@ -166,7 +164,7 @@ def _is_replaced(engine: PKIEngine, certificate: x509.Certificate, ends: int, la
             continue
         if all(engine.view.index_of(f"{NAMES}{name_folder(name)}/{serial}") for name in names[1:]):
             other = records.decode_certificate(engine.view.get(CERTIFICATES + serial) or b"")
-            if x509.load_der_x509_certificate(other.certificate).not_valid_after_utc.timestamp() > ends:
+            if Certificate(other.certificate).not_valid_after_utc.timestamp() > ends:
                 return True
     return False
 

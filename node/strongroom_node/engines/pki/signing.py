@@ -13,13 +13,15 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki import der
-from strongroom_node.engines.pki.contents import Contents
-from strongroom_node.engines.pki.keypair import HASHES, Private, family, wanted_hash_bits
+from strongroom_node.engines.pki.certificate import Certificate
+from strongroom_node.engines.pki.contents import Contents, Extensions
+from strongroom_node.engines.pki.csr import ATTRIBUTES_TAG, EXTENSION_REQUEST
+from strongroom_node.engines.pki.keypair import HASHES, Private, family, public_der, wanted_hash_bits
+from strongroom_node.engines.pki.subjects import DistinguishedName
 from strongroom_node.engines.pki.together import Steps
-from strongroom_node.sdk.certificates import UNREADABLE, der_of, readable
-from strongroom_node.sdk.errors import BadRequest
 
 _VERSION_3: Final = bytes.fromhex("a003020102")
 _EXTENSIONS: Final = 0xA3
@@ -43,23 +45,15 @@ class Issued(msgspec.Struct, frozen=True):
     ends: int
 
 
-def issued(certificate: x509.Certificate) -> Issued:
+def issued(certificate: Certificate) -> Issued:
     """A certificate that was read."""
-    return Issued(der_of(certificate), certificate.serial_number, int(certificate.not_valid_after_utc.timestamp()))
-
-
-def read_back(made: Issued) -> x509.Certificate:
-    """A certificate that was made here. Raises BadRequest: some extensions are checked in it, and not in a CSR."""
-    try:
-        return readable(x509.load_der_x509_certificate(made.der))
-    except UNREADABLE as error:
-        raise BadRequest(f"an extension of the CSR is not valid in a certificate: {str(error)[:200]}") from None
+    return Issued(certificate.der, certificate.serial_number, int(certificate.not_valid_after_utc.timestamp()))
 
 
 class Signer:
     """Who signs: a name, a key, and what of the certificate its own extensions repeat. Kept between requests."""
 
-    def __init__(self, name: x509.Name, private: Private, key_id: x509.AuthorityKeyIdentifier) -> None:
+    def __init__(self, name: DistinguishedName, private: Private, key_id: x509.AuthorityKeyIdentifier) -> None:
         self.name = name
         self.private = private
         self.key_id = key_id
@@ -74,9 +68,11 @@ class Signer:
         """A certificate (RFC 5280, section 4.1) for a key, which is given as SubjectPublicKeyInfo."""
         algorithm, _ = self._way(way)
         issuer, key_id = self.encoded
-        point = der.part(key, 1)
-        digest = hashlib.sha1(point[der.content_at(point) + 1 :], usedforsecurity=False).digest()
-        extensions = b"".join((*contents.extensions.values(), _OWN_ID, digest, key_id))
+        own_id = b""
+        if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in contents.extensions:
+            point = der.part(key, 1)
+            own_id = _OWN_ID + hashlib.sha1(point[der.content_at(point) + 1 :], usedforsecurity=False).digest()
+        extensions = b"".join((*contents.extensions.values(), own_id, key_id))
         fields = (
             _VERSION_3,
             der.integer(serial),
@@ -92,6 +88,17 @@ class Signer:
         signature = self.sign(body, way)
         yield
         return Issued(der.element(der.SEQUENCE, body + algorithm + der.bits(signature)), serial, contents.ends)
+
+    def sign_csr(self, extensions: Extensions, way: SigningWay) -> bytes:
+        """Create a CSR (RFC 2986, section 4) for the signer's own name and key."""
+        attributes = b""
+        if extensions:
+            value = der.element(der.SET, der.element(der.SEQUENCE, b"".join(extensions.values())))
+            attributes = der.element(der.SEQUENCE, der.encode_oid(EXTENSION_REQUEST) + value)
+        key = public_der(self.private.public_key())
+        fields = (der.integer(0), self.name.public_bytes(), key, der.element(ATTRIBUTES_TAG, attributes))
+        body = der.element(der.SEQUENCE, b"".join(fields))
+        return der.element(der.SEQUENCE, body + self._way(way)[0] + der.bits(self.sign(body, way)))
 
     def sign(self, body: bytes, way: SigningWay) -> bytes:
         """The signature of a certificate's body."""

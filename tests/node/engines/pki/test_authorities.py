@@ -4,6 +4,7 @@ import pytest
 from cryptography import x509
 
 from strongroom_node.engines.pki import generating
+from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.chains import find_chains
 from strongroom_node.sdk.certificates import pem, pem_blocks
 from strongroom_node.sdk.errors import BadRequest
@@ -13,6 +14,10 @@ EC = {"key_type": "ec"}
 
 def read(text):
     return x509.load_pem_x509_certificate(text.encode())
+
+
+def parse(text):
+    return Certificate(pem_blocks(text)[0].der)
 
 
 async def below(pki, name="Below", **fields):
@@ -71,16 +76,16 @@ async def test_a_root_is_rotated(authority):
 
 async def test_chains_end_and_prefer_roots(authority):
     """Two authorities that signed each other make no circle."""
-    one = read((await authority.body("read", "cert/ca"))["certificate"])
+    one = parse((await authority.body("read", "cert/ca"))["certificate"])
     made = await authority.body("update", "root/generate/internal", {"common_name": "Two", **EC})
-    two = read(made["certificate"])
+    two = parse(made["certificate"])
     one_by_two = await authority.body(
         "update",
         f"issuer/{made['issuer_id']}/sign-self-issued",
         {"certificate": (await authority.body("read", "cert/ca"))["certificate"]},
     )
     two_by_one = await authority.body("update", "root/sign-self-issued", {"certificate": made["certificate"]})
-    crossed = {"1/2": read(one_by_two["certificate"]), "2/1": read(two_by_one["certificate"])}
+    crossed = {"1/2": parse(one_by_two["certificate"]), "2/1": parse(two_by_one["certificate"])}
     assert find_chains(crossed) == {"1/2": ("1/2", "2/1"), "2/1": ("2/1", "1/2")}
     assert find_chains({**crossed, "1": one, "2": two}) == {
         "1/2": ("1/2", "2"),

@@ -115,23 +115,23 @@ def test_a_common_name():
 
 @pytest.mark.parametrize(
     ("name", "more"),
-    [("a" * 60 + ".example.com", {"exclude_common_name": True}), ("Ann " * 17, {}), ("Zoë " + "é" * 30, {})],
+    [("a" * 60 + ".example.com", {"exclude_common_name": True}), ("Ann " * 17, {}), ("Zoë " + "é" * 61, {})],
 )
 def test_a_long_common_name_is_refused_if_it_would_stand_nowhere(name, more):
     role = {"allow_any_name": True, "enforce_hostnames": False}
-    assert refused(role, common_name=name, **more) == ("the common name has more than 64 bytes", "common_name")
+    assert refused(role, common_name=name, **more) == ("the common name has more than 64 characters", "common_name")
     assert allowed(role, common_name=name, keeps_subject=True, **more).warnings == ()
 
 
 @pytest.mark.parametrize(
     ("name", "more"),
     [
-        ("é" * 30 + ".example.com", {}),
+        ("é" * 30 + "." + "é" * 30 + ".example.com", {}),
         ("a" * 60 + "@b.example.com", {}),
         ("a" * 60 + ".example.com", {"exclude_common_name": True, "names": ("a" * 60 + ".example.com",)}),
     ],
 )
-def test_the_length_of_a_common_name_is_that_of_its_bytes(name, more):
+def test_a_common_name_of_more_than_64_characters_becomes_a_san(name, more):
     found = allowed(common_name=name, **more)
     assert (found.common_name, len(found.hosts + found.emails)) == ("", 1)
 
@@ -152,9 +152,10 @@ def test_a_common_name_that_is_an_address_is_one():
 
 
 def test_alternative_names():
-    found = allowed(names=("b.example.com", "x@m.example.com", "b.example.com", "no host"))
+    found = allowed(names=("b.example.com", "x@m.example.com", "b.example.com"))
     assert (found.hosts, found.emails) == (("a.example.com", "b.example.com"), ("x@m.example.com",))
-    assert found.warnings == ("no host is no host name, and left out",)
+    for name in ("no host", "-a.example.com", "a-.example.com", "a_b.example.com", "*"):
+        assert refused(names=(name,))[0].startswith(f"subject alternate name {name} is not a valid DNS name")
     assert refused(names=("evil.com",)) == (
         "subject alternate name evil.com not allowed by this role",
         "allowed_domains",

@@ -13,7 +13,8 @@ from support import keys
 from support.certificates import Authority
 
 from strongroom_node.engines.pki import chains
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.engines.pki.certificate import Certificate
+from strongroom_node.sdk.certificates import der_of, pem
 from strongroom_node.sdk.errors import BadRequest
 
 CERT_SIGN_ONLY = x509.KeyUsage(*[False] * 5, True, *[False] * 3), True
@@ -139,14 +140,14 @@ async def test_revoke_with_key_needs_more_than_the_public_key(pki):
 
 
 async def test_each_signature_is_verified_once_and_off_the_event_loop(pki, monkeypatch):
-    checks, is_signed_by = [], chains.is_signed_by
+    checks, is_signed_by = [], Certificate.is_signed_by
 
     def record(child, parent):
         checks.append((child, parent))
         assert threading.current_thread() is not threading.main_thread()
         return is_signed_by(child, parent)
 
-    monkeypatch.setattr(chains, "is_signed_by", record)
+    monkeypatch.setattr(Certificate, "is_signed_by", record)
     for _ in range(2):
         roots = [Authority() for _ in range(4)]  # the same subject, so each is a possible parent of every child
         children = [Authority("Child", root) for root in roots]
@@ -174,7 +175,7 @@ def build_mesh():
     variants = [Authority("One", two, key=one.key, days=12), Authority("Two", one, key=two.key, days=13)]
     variants += [Authority("One", key=one.key, days=14), Authority("One", days=15)]
     everyone = [one, two, *variants, Authority("Below", one, days=8), Authority("Below", two, days=9)]
-    return {str(number): each.certificate for number, each in enumerate(everyone)}
+    return {str(number): Certificate(der_of(each.certificate)) for number, each in enumerate(everyone)}
 
 
 MESH = build_mesh()

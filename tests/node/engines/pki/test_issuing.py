@@ -8,11 +8,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_private_key, load_pem_private_key
 
-from strongroom_node.engines.pki import asking, issuing, keypair
+from strongroom_node.engines.pki import certifying, issuing, keypair
+from strongroom_node.engines.pki import csr as csr_parser
+from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.inventory import index_keys, names_of
 from strongroom_node.engines.pki.signing import Signer
 from strongroom_node.engines.pki.subtrees import Subtrees
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import der_of, pem
 from strongroom_node.sdk.encoding import decode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.path import Where
@@ -75,16 +77,16 @@ def test_subtrees():
 async def test_many_take_each_step_together(authority, role, monkeypatch):
     """What each of them costs rests on it: see `Together`."""
     steps = []
-    for place, name in ((keypair, "make"), (asking, "_is_signed"), (issuing, "decide"), (Signer, "sign")):
+    for place, name in ((keypair, "make"), (csr_parser, "verify_signature"), (certifying, "decide"), (Signer, "sign")):
 
-        def noted(*args, name=name, work=getattr(place, name)):
+        def noted(*args, name=name, work=getattr(place, name), **kwargs):
             steps.append(name)
-            return work(*args)
+            return work(*args, **kwargs)
 
         monkeypatch.setattr(place, name, noted)
     for path, fields, expected in (
         ("issue/r", {"common_name": "a.example.com"}, ("decide", "make", "sign")),
-        ("sign/r", {"csr": csr()}, ("_is_signed", "decide", "sign")),
+        ("sign/r", {"csr": csr()}, ("verify_signature", "decide", "sign")),
     ):
         steps.clear()
         await asyncio.gather(*(authority.request("update", path, fields) for _ in range(3)))
@@ -116,15 +118,18 @@ def raw_extension(number, value):
 
 
 @pytest.mark.parametrize("path", ["sign/r", "sign-verbatim", "root/sign-intermediate"])
-async def test_a_csr_with_an_unknown_tls_feature_is_refused(authority, role, path):
-    asked = csr(extensions=[raw_extension("1.3.6.1.5.5.7.1.24", "3003020101")])
-    await refused(authority, "unknown TLS feature 1", path, csr=asked)
+async def test_an_extension_that_the_engine_does_not_act_on_stays_opaque(authority, role, path):
+    tls_feature = raw_extension("1.3.6.1.5.5.7.1.24", "3003020101")
+    fields = {"csr": csr(extensions=[tls_feature]), "ttl": "1h", "use_csr_values": True, "format": "der"}
+    issued = decode_base64((await authority.body("update", path, fields))["certificate"])
+    copied = Certificate(issued).extensions.get(tls_feature[0].oid)
+    assert (copied and copied.value) == (None if path == "sign/r" else tls_feature[0].value)
 
 
 @pytest.mark.parametrize("path", ["sign-verbatim", "sign-verbatim/r", "root/sign-intermediate"])
 async def test_no_certificate_is_handed_out_that_cannot_be_read(authority, role, path):
     await role(no_store=True)
-    asked = csr(extensions=[raw_extension("1.3.6.1.4.1.11129.2.4.3", "3000")])
+    asked = csr(extensions=[raw_extension("2.5.29.37", "3003020101")])
     await refused(authority, "not valid in a certificate", path, csr=asked, use_csr_values=True, ttl="1h")
     assert len((await authority.body("list", "certs/"))["keys"]) == 1, "the root"
 
@@ -224,7 +229,7 @@ async def test_a_csr_that_its_sender_did_not_sign_is_refused(authority, role):
     )
     await refused(authority, "is empty", "sign/r")
     await refused(authority, "no data", "sign/r", csr="nonsense")
-    await refused(authority, "larger than", "sign/r", csr="x" * 70_000)
+    await refused(authority, "limit of 65536", "sign/r", csr="x" * 70_000)
 
 
 async def test_a_request_cannot_choose_another_issuer_than_the_role(authority, role):
@@ -280,7 +285,11 @@ async def test_a_certificate_stands_in_the_index_as_it_can_be_read(authority):
     made = await authority.body("update", "issue/any", {"common_name": "A.example.com", **names})
     found = x509.load_pem_x509_certificate(made["certificate"].encode())
     serial = made["serial_number"].replace(":", "")
-    keys = {key.removeprefix("name/") for key in index_keys(0, serial, names_of(found)) if key.startswith("name/")}
+    keys = {
+        key.removeprefix("name/")
+        for key in index_keys(0, serial, names_of(Certificate(der_of(found))))
+        if key.startswith("name/")
+    }
     assert set(authority.view.walk("name")) - before == keys
     assert len(keys) == 5
 

@@ -7,9 +7,10 @@ from cryptography.hazmat.primitives.hashes import SHA3_256, SHA256, SHA384, SHA5
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongroom_node.engines.pki.asking import read_csr
+from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.constraints import Allowed
-from strongroom_node.engines.pki.contents import Contents, general_names, leaf_contents, subject
+from strongroom_node.engines.pki.contents import Contents, leaf_contents
+from strongroom_node.engines.pki.csr import read_csr
 from strongroom_node.engines.pki.der import OCTET_STRING, SEQUENCE, element, extension, part
 from strongroom_node.engines.pki.keypair import CURVES, KeyKind, key_block, make, public_beside, public_der
 from strongroom_node.engines.pki.records import Addresses, Role
@@ -60,7 +61,7 @@ def test_it_is_what_the_library_makes(kind, of, serial, times, units, hosts):
     found = x509.load_der_x509_certificate(made.der)
     assert found.tbs_certificate_bytes == expected.tbs_certificate_bytes
     assert found.signature_algorithm_parameters.__class__ is expected.signature_algorithm_parameters.__class__
-    assert issued(found) == made
+    assert issued(Certificate(made.der)) == made
 
 
 @pytest.mark.parametrize("kind", KEYS)
@@ -85,7 +86,7 @@ def test_the_public_half_of_a_written_key_is_the_librarys(kind, form):
 def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
     made = x509.CertificateSigningRequestBuilder(ISSUER).sign(make(KeyKind("ec", bits)), digest)
     found = alone(read_csr(pem("CERTIFICATE REQUEST", der_of(made))))
-    assert (found.subject, found.key) == (ISSUER, public_der(made.public_key()))
+    assert (found.subject.encoded, found.key) == (ISSUER.public_bytes(), public_der(made.public_key()))
     other = x509.CertificateSigningRequestBuilder(ISSUER).sign(make(KeyKind("ec", bits)), digest)
     forged = der_of(made).replace(public_der(made.public_key()), public_der(other.public_key()))
     with pytest.raises(BadRequest, match="request signature invalid"):
@@ -93,24 +94,22 @@ def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
 
 
 @given(
-    st.text("aZ é漢*", max_size=64),
-    st.lists(st.text("a-.1é", min_size=1, max_size=130), max_size=9),
+    st.text("aZ é漢*", max_size=21),
+    st.lists(st.text("a-.1", min_size=1, max_size=130), max_size=9),
     st.lists(st.sampled_from(["a@example.com"]), max_size=1),
     st.lists(TEXTS, max_size=1),
     st.booleans(),
 )
-def test_names_are_written_as_the_library_writes_them(common_name, hosts, emails, user_ids, has_units):
+def test_the_library_reads_the_names_that_were_encoded(common_name, hosts, emails, user_ids, has_units):
     role = Role(ou=("a", "é") if has_units else ())
     names = {"hosts": tuple(hosts), "emails": tuple(emails), "user_ids": tuple(user_ids)}
     allowed = Allowed(common_name=common_name, serial_number="", addresses=(), uris=(), **names)
-    if not "".join(hosts).isascii() or len(common_name.encode()) > 64:
-        with pytest.raises(BadRequest, match="cannot be written"):
-            leaf_contents(role, allowed, Addresses())
-        return
-    contents, others = leaf_contents(role, allowed, Addresses()), general_names(allowed)
-    written = subject(role, allowed)
-    assert contents.subject == written.public_bytes()
-    expected = extension(x509.SubjectAlternativeName(others), critical=not written.rdns) if others else None
+    contents = leaf_contents(role, allowed, Addresses())
+    rdns = [role.ou, [common_name] if common_name else [], *([user_id] for user_id in user_ids)]
+    subject = x509.Name.from_bytes(contents.subject)
+    assert [{each.value for each in rdn} for rdn in subject.rdns] == [set(rdn) for rdn in rdns if rdn]
+    sans = [*map(x509.DNSName, hosts), *map(x509.RFC822Name, emails)]
+    expected = extension(x509.SubjectAlternativeName(sans), critical=not subject.rdns) if sans else None
     assert contents.extensions.get(x509.SubjectAlternativeName.oid) == expected
 
 

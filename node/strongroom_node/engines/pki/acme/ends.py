@@ -3,19 +3,20 @@
 from typing import Any, Final
 
 import msgspec
-from cryptography import x509
 
 from strongroom_node.engines.pki import records as pki_records
 from strongroom_node.engines.pki.acme.orders import REQUESTER
 from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.service import Call, answer, base_of, commit_nonce, directory_of, refusal
+from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.extensions import decode_authority_key_id
 from strongroom_node.engines.pki.keypair import public_der
 from strongroom_node.engines.pki.lifetimes import shown_moment
 from strongroom_node.engines.pki.publishing import REVOKED
 from strongroom_node.engines.pki.revoking import find_stored, revoke_certificate
 from strongroom_node.engines.pki.serials import serial_key
-from strongroom_node.sdk.certificates import UNREADABLE, der_of
+from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Answer, Response
@@ -30,11 +31,11 @@ async def revoke(call: Call) -> Response:
     if not isinstance(reason, int) or isinstance(reason, bool) or reason not in REASONS:
         raise Problem("badRevocationReason", f"reason must be one of {sorted(REASONS)}")
     try:
-        certificate = x509.load_der_x509_certificate(decode_base64url(str(call.data.get("certificate", ""))))
+        certificate = Certificate(decode_base64url(str(call.data.get("certificate", ""))))
     except (*UNREADABLE, Base64Invalid):
         raise Problem("malformed", "certificate cannot be read") from None
     found = find_stored(call.engine, certificate.serial_number)
-    if found is None or der_of(found[0]) != der_of(certificate):
+    if found is None or found[0].der != certificate.der:
         raise Problem("malformed", "the certificate is not of this server")
     if not _is_owner(call, certificate):
         raise Problem("unauthorized", "the certificate was issued to another account, and this is not its key")
@@ -46,7 +47,7 @@ async def revoke(call: Call) -> Response:
     return answer(call, {})
 
 
-def _is_owner(call: Call, certificate: x509.Certificate) -> bool:
+def _is_owner(call: Call, certificate: Certificate) -> bool:
     if call.account is None:
         own: Any = call.key.get_op_key("verify")
         public: Any = certificate.public_key()
@@ -64,7 +65,7 @@ async def renewal_info(engine: PKIEngine, request: Request) -> Response:
         issuer = decode_base64url(key_id)
     except (Base64Invalid, OverflowError):
         found, issuer = None, b""
-    if found is None or _key_id(found[0]) != issuer:
+    if found is None or decode_authority_key_id(found[0].extensions) != issuer:
         return refusal(engine, Problem("notFound", "there is no such certificate"))
     begins, ends = (int(each.timestamp()) for each in (found[0].not_valid_before_utc, found[0].not_valid_after_utc))
     start, end = ends - (ends - begins) // 3, ends - (ends - begins) // 12
@@ -72,10 +73,3 @@ async def renewal_info(engine: PKIEngine, request: Request) -> Response:
         start, end = begins, begins + 1
     window = {"suggestedWindow": {"start": shown_moment(start), "end": shown_moment(end)}}
     return Response(raw=Answer(200, msgspec.json.encode(window)), headers={"Retry-After": "21600"})
-
-
-def _key_id(certificate: x509.Certificate) -> bytes | None:
-    try:
-        return certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
-    except x509.ExtensionNotFound:  # it was not made here, and is stored because it was revoked here
-        return None

@@ -24,10 +24,10 @@ from strongroom_node.engines.pki.acme.records import (
 )
 from strongroom_node.engines.pki.acme.service import Call, answer, headers, role_of
 from strongroom_node.engines.pki.answers import chain_of
-from strongroom_node.engines.pki.asking import alternative_names, read_csr
-from strongroom_node.engines.pki.certifying import certify, issuing_by
-from strongroom_node.engines.pki.constraints import Allowed, Asked, decide
-from strongroom_node.engines.pki.contents import CSR
+from strongroom_node.engines.pki.asking import alternative_names
+from strongroom_node.engines.pki.certifying import certify, evaluate_role, issuing_by
+from strongroom_node.engines.pki.constraints import Allowed, Asked
+from strongroom_node.engines.pki.csr import CSR, read_csr
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.keypair import public_der
 from strongroom_node.engines.pki.lifetimes import NOT_AFTER_BOUNDS, Wish, read_moment, shown_moment
@@ -55,7 +55,7 @@ async def new_order(call: Call) -> Response:
     """Begin an order. Names that the role does not allow are refused now, before anybody proves anything."""
     identifiers = _identifiers(call.data)
     wish = [str(call.data.get(name) or "") for name in ("notBefore", "notAfter")]
-    _decide(call, identifiers, Wish(0, *wish), Asked())
+    await _decide(call, identifiers, Wish(0, *wish), Asked())
     expires = call.engine.now() + ORDER_SECONDS
     names = [random_base62(ID_CHARACTERS) for _ in identifiers]
     quota = "" if call.account is None else select_order_quota(call.account)
@@ -108,7 +108,7 @@ def _identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
     return tuple(dict.fromkeys(found))
 
 
-def _decide(
+async def _decide(
     call: Call, identifiers: tuple[Identifier, ...], wish: Wish, asked: Asked, problem: str = "rejectedIdentifier"
 ) -> Allowed:
     """Check an order against the directory's role. Raises a Problem of the given type."""
@@ -122,7 +122,7 @@ def _decide(
     role = _bound_validity(role, wish, limits.ttl_default, call)
     if limits.behavior == "err":
         limits = msgspec.structs.replace(limits, behavior="truncate")  # these clients cannot ask for less time
-    found = decide(role, asked, "", limits, call.engine.now())
+    found = await evaluate_role(call.engine, role, asked, "", limits, call.engine.now())
     if not isinstance(found, Allowed):
         raise Problem(problem, f"{found[0].text} ({found[0].rule})")
     return found
@@ -199,11 +199,11 @@ async def finalize(call: Call) -> Response:
     if compute_status(call.engine, order) != "ready":
         raise Problem("orderNotReady", f"the order is {compute_status(call.engine, order)}, not ready")
     wish = Wish(0, order.not_before, order.not_after)
-    _decide(call, order.identifiers, wish, Asked())  # the role may have changed; any later refusal is due to the CSR
+    # The role may have changed since the order was created. Any later refusal is due to the CSR.
+    await _decide(call, order.identifiers, wish, Asked())
     csr = await _read_csr(call, order)
-    common = csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    asked = Asked(common_name=str(common[-1].value) if common else "", key=csr.kind)
-    allowed = _decide(call, order.identifiers, wish, asked, "badCSR")
+    asked = Asked(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
+    allowed = await _decide(call, order.identifiers, wish, asked, "badCSR")
     role_name, role, reference = role_of(call.request, call.engine, call.config)
     by, names = issuing_by(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
     made, store = await call.engine.follow(by.signer.private, certify(by, role, allowed, csr.key, names))
@@ -240,9 +240,9 @@ async def _read_csr(call: Call, order: Order) -> CSR:
         found = alternative_names(csr)
     except BadRequest as error:
         raise Problem("badCSR", "; ".join(error.messages)) from None
-    common = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    common = csr.subject.get_all(NameOID.COMMON_NAME)
     asked = {written_address(each) or each.lower() for each in (*found.names, *found.addresses, *common)}
-    if asked != {each.value for each in order.identifiers} or found.uris or found.others:
+    if asked != {each.value for each in order.identifiers} or found.uris or found.others or found.unsupported:
         raise Problem("badCSR", "the CSR has other names than the order")
     if call.account is not None and csr.key == public_der(_account_key(call)):
         raise Problem("badCSR", "a certificate must not have the account's key (RFC 8555, section 11.1)")

@@ -601,7 +601,8 @@ async def test_a_certificate_that_does_not_name_its_issuers_key_has_no_renewal_i
     """Such a one is here if it was made elsewhere with the same key, and revoked here."""
     signer, now = issuing_by(acme.engine, "default").signer, datetime.fromtimestamp(acme.engine.now(), UTC)
     public, ends = signer.private.public_key(), now + timedelta(1)
-    made = x509.CertificateBuilder(signer.name, x509.Name([]), public, 8, now, ends).sign(signer.private, SHA256())
+    issuer = x509.Name.from_bytes(signer.name.public_bytes())
+    made = x509.CertificateBuilder(issuer, x509.Name([]), public, 8, now, ends).sign(signer.private, SHA256())
     await acme.request("update", "revoke", {"certificate": made.public_bytes(Encoding.PEM).decode()})
     assert (await acme.request("read", f"acme/renewal-info/AAAA.{b64(bytes((8,)))}")).raw.status == 404
 

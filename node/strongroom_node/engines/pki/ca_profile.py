@@ -1,0 +1,179 @@
+"""Turn the fields of a request for a CA certificate into its subject, key usages and constraints. Pure."""
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+import msgspec
+from cryptography import x509
+from cryptography.x509.oid import ExtensionOID
+
+from strongroom_node.engines.pki import der, subtrees
+from strongroom_node.engines.pki.certificate import Certificate
+from strongroom_node.engines.pki.constraints import Allowed
+from strongroom_node.engines.pki.contents import (
+    Contents,
+    Extensions,
+    add_basic_constraints,
+    add_key_usage,
+    leaf_contents,
+    list_unknown_usages,
+    parse_key_usage,
+)
+from strongroom_node.engines.pki.csr import CSR
+from strongroom_node.engines.pki.extensions import (
+    BasicConstraints,
+    NameConstraints,
+    decode_basic_constraints,
+    decode_key_usage,
+    decode_name_constraints,
+)
+from strongroom_node.engines.pki.records import Addresses, Role
+from strongroom_node.engines.pki.subjects import DistinguishedName
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList
+from strongroom_node.sdk.request import Request
+
+_LIMITS: Final[dict[str, Any]] = {"max_items": 128, "max_length": 16 << 10}
+"""Seven such lists stay below the number of attributes that a name may have."""
+_SUBJECT_FIELDS: Final[dict[str, Field]] = {
+    "organization": StringList("O of the subject.", **_LIMITS),
+    "ou": StringList("OU of the subject.", **_LIMITS),
+    "country": StringList("C of the subject: two letters.", **_LIMITS),
+    "locality": StringList("L of the subject.", **_LIMITS),
+    "province": StringList("ST of the subject.", **_LIMITS),
+    "street_address": StringList("Street of the subject.", **_LIMITS),
+    "postal_code": StringList("Postal code of the subject.", **_LIMITS),
+}
+FIELDS: Final[dict[str, Field]] = {
+    **_SUBJECT_FIELDS,
+    **subtrees.FIELDS,
+    "max_path_length": Int("How many CAs may follow this one in a chain; any number if negative."),
+    "key_usage": StringList("Key usages. A CA certificate always has CertSign and CRLSign too.", **_LIMITS),
+    "ext_key_usage": StringList("Extended key usages that the CA is restricted to, by name.", **_LIMITS),
+    "ext_key_usage_oids": StringList("Extended key usages that the CA is restricted to, by OID.", **_LIMITS),
+    "not_before_duration": Duration("How far the certificate is backdated.", default=30),
+    "signature_bits": Int("Bits of the hash with which an RSA key signs; 0 for the default.", default=0),
+    "use_pss": Bool("Whether an RSA key signs with PSS."),
+}
+_CA_USAGES: Final = frozenset({"CertSign", "CRLSign"})
+
+
+def build_ca_role(request: Request) -> Role:
+    """Build a role that allows every name: the operator who creates a CA chooses its name."""
+    lists: dict[str, Any] = {
+        name: tuple(request.get(name, ()))
+        for name in (*_SUBJECT_FIELDS, "key_usage", "ext_key_usage", "ext_key_usage_oids")
+    }
+    return Role(
+        allow_any_name=True,
+        allow_backdating=True,
+        allowed_other_sans=("*",),
+        allowed_serial_numbers=("*",),
+        allowed_uri_sans=("*",),
+        allowed_user_ids=("*",),
+        client_flag=False,
+        cn_validations=("disabled",),
+        key_type="any",
+        not_before_duration=int(request.get("not_before_duration", 30)),
+        require_cn=False,
+        server_flag=False,
+        use_csr_sans=False,
+        **lists,
+    )
+
+
+def list_ca_warnings(request: Request, role: Role, allowed: Allowed) -> list[str]:
+    """Return the warnings that every request for a CA certificate can cause."""
+    ineffective = [
+        f'{field} takes domains, not URIs: "{text[:200]}" matches no name'
+        for field in ("permitted_uri_domains", "excluded_uri_domains")
+        for text in request.get(field, ())
+        if "/" in text or ":" in text
+    ]
+    return [*allowed.warnings, *list_unknown_usages(role), *ineffective[:1]]
+
+
+def choose_path_length(request: Request, issuer_limit: int | None = None, csr: CSR | None = None) -> int | None:
+    """Return the path length constraint, or None for none. It is at most that of `csr`. Raises BadRequest."""
+    requested = request.get("max_path_length")
+    if issuer_limit is not None and requested is not None and not 0 <= requested < issuer_limit:
+        raise BadRequest(
+            f"requested max_path_length {requested} is not allowed: the signing CA has a pathLenConstraint of "
+            f"{issuer_limit}, so the intermediate's pathLenConstraint must be a non-negative value less than "
+            f"{issuer_limit}"
+        )
+    from_csr = None if csr is None else decode_basic_constraints(csr.extensions)
+    limits = (
+        requested,
+        None if issuer_limit is None else issuer_limit - 1,
+        from_csr.path_length if from_csr is not None and from_csr.is_ca else None,
+    )
+    return min((limit for limit in limits if limit is not None and limit >= 0), default=None)
+
+
+def build_ca_contents(
+    request: Request,
+    role: Role,
+    allowed: Allowed,
+    addresses: Addresses,
+    issuer_limit: int | None = None,
+    csr: CSR | None = None,
+) -> tuple[Contents, int | None]:
+    """Build the contents of a CA certificate, and return its path length too. Raises BadRequest.
+
+    `issuer_limit` is the issuer's path length. The subject, extensions and constraints of `csr` are copied.
+    """
+    contents = leaf_contents(role, allowed, addresses, csr)
+    path_length = choose_path_length(request, issuer_limit, csr)
+    add_basic_constraints(contents.extensions, BasicConstraints(is_ca=True, path_length=path_length))
+    csr_usages = (None if csr is None else decode_key_usage(csr.extensions)) or frozenset()
+    if "CertSign" not in csr_usages:
+        add_key_usage(contents.extensions, (csr_usages or parse_key_usage(role.key_usage)) | _CA_USAGES)
+    _add_name_constraints(contents.extensions, request, csr)
+    return contents, path_length
+
+
+def build_csr_contents(request: Request, role: Role, allowed: Allowed) -> Contents:
+    """Build the subject and the requested extensions of an intermediate's CSR. Raises BadRequest."""
+    contents = leaf_contents(role, allowed, Addresses())
+    path_length = choose_path_length(request)
+    if path_length is not None or request.get("add_basic_constraints", False):
+        add_basic_constraints(contents.extensions, BasicConstraints(is_ca=True, path_length=path_length))
+    _add_name_constraints(contents.extensions, request, None)
+    return contents
+
+
+def _add_name_constraints(extensions: Extensions, request: Request, csr: CSR | None) -> None:
+    """Add the name constraints of the request and of the CSR. Constraints only restrict, so both apply."""
+    oid, constraints = ExtensionOID.NAME_CONSTRAINTS, subtrees.parse_name_constraints(request.fields)
+    if constraints != NameConstraints():
+        if csr is not None:
+            constraints = subtrees.combine_name_constraints(constraints, decode_name_constraints(csr.extensions))
+        extensions[oid] = subtrees.encode_name_constraints(constraints)
+    elif csr is not None and oid in csr.extensions:
+        extensions[oid] = csr.extensions[oid].encode()
+
+
+def add_subject_key_id(extensions: Extensions, text: str) -> None:
+    """Set the subject key identifier from hexadecimal text, unless the text is empty. Raises BadRequest."""
+    try:
+        identifier = bytes.fromhex(text.replace(":", "").replace("-", ""))
+    except ValueError:
+        raise BadRequest("cannot parse requested SKID value as hex: skid looks like 5d:88:b6:fd") from None
+    if identifier:
+        extensions[ExtensionOID.SUBJECT_KEY_IDENTIFIER] = der.extension(x509.SubjectKeyIdentifier(identifier))
+
+
+def keep_existing_subject(
+    contents: Contents, key: bytes, issuers: Iterable[Certificate], csr: CSR | None = None
+) -> Contents:
+    """Reuse the encoding of the CA's existing subject if that has the same attributes.
+
+    Verifiers match issuer names byte for byte. A renewed CA whose attributes changed their order or string type would
+    no longer be the issuer of its certificates. `key` is the CA's public key, and `issuers` are those of the mount.
+    """
+    subject = DistinguishedName(contents.subject)
+    candidates = [issuer.subject for issuer in issuers if issuer.key_info.der == key]
+    candidates += [] if csr is None else [csr.subject]
+    existing = next(filter(subject.has_same_attributes, candidates), subject)
+    return msgspec.structs.replace(contents, subject=existing.encoded)
