@@ -3,6 +3,7 @@
 import re
 import shlex
 import shutil
+import signal
 import struct
 import subprocess
 import threading
@@ -163,9 +164,8 @@ def seal_away(nodes, runbook, keys):
     for node in (*nodes.standbys(), nodes.leader()):
         file = node.folder / "server.hcl"
         file.write_text(file.read_text().replace(token, new))
-        node.stop()
-        node.start()
-        nodes.unseal(node)
+        node.process.send_signal(signal.SIGHUP)
+        nodes.wait(lambda node=node: "staged seal adopted" in node.log, "the node uses the new token")
     runbook.ends()
 
 

@@ -26,6 +26,7 @@ class House:
         self.discarded = []
         self.fail_next = None
         self.time = 0.0
+        self.peers = {}
         self.seal = seal or make_seal(kind, settings)
         self.keeper = Keeper(
             self.store.barrier,
@@ -36,6 +37,7 @@ class House:
             discard_root_token=self._discard,
             facts=lambda: NodeFacts("1.15.2", "2023-11-06T11:33:28Z", "inmem", "vault-cluster-1", "id-1"),
             old_seal=old,
+            peers=lambda: self.peers,
             clock=lambda: self.time,
         )
 

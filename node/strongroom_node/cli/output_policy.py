@@ -47,6 +47,8 @@ SUDO: Final = (
     "sys/rotate",
     "sys/rotate/keyring",
     "sys/seal",
+    "sys/seal-change/init",
+    "sys/seal-change/update",
     "sys/step-down",
     "sys/storage/raft/authority",
     "sys/storage/raft/snapshot-auto/config",

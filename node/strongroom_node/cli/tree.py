@@ -117,6 +117,7 @@ _OPERATOR = Group(
     "Perform operator-specific tasks",
     "The work of those who run a cluster: keys, seals, leadership, storage.",
     {
+        "change-seal": _leaf("change_seal:CHANGE_SEAL", "Moves an unsealed cluster to another seal"),
         "diagnose": _leaf("diagnose:DIAGNOSE", "Looks for what keeps a server from starting"),
         "generate-root": _leaf("generate_root:GENERATE_ROOT", "Generates a new root token"),
         "init": _leaf("init:INIT", "Initializes a server"),

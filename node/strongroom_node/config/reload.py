@@ -13,11 +13,12 @@ RELOADED: Final = frozenset(
         "introspection_endpoint",
         "log_level",
         "log_requests_level",
+        "seals",
         "unsafe_allow_api_audit_creation",
         "user_lockout",
     }
 )
-"""Top-level settings taken up while running."""
+"""Top-level settings that a reload applies. A changed seal is only staged: see `server/seals.py`."""
 
 RELOADED_OF_LISTENER: Final = frozenset(
     {

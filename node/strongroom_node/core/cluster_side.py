@@ -4,6 +4,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
 from strongroom_cluster.forwarding.outcome import Answer, Forwarded
+from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.joining import Joining
 from strongroom_node.ha.auto_snapshots import AutoSnapshots
 from strongroom_node.ha.gateway import Gateway
@@ -123,6 +124,10 @@ class ClusterSide(Protocol):
         """Hand the next root key to the other nodes; records to write in the commit that puts it into force."""
         ...
 
+    def list_peers(self) -> Mapping[str, Peer]:
+        """Return every other node by its id, whether or not it is reachable."""
+        ...
+
     async def hand_over(self) -> bool:
         """Before this node stops: let another one become active. Whether others go on serving."""
         ...
@@ -178,6 +183,10 @@ class Alone:
 
     async def renewed(self, _root_key: bytes) -> Mapping[str, bytes | None]:
         """None: nobody else has the root key."""
+        return {}
+
+    def list_peers(self) -> Mapping[str, Peer]:
+        """Return no peers: there is no other node."""
         return {}
 
     async def hand_over(self) -> bool:

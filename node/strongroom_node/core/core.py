@@ -95,6 +95,7 @@ class Core:
             succeed=self._renew_secrets,
             facts=lambda: status.facts(parts, is_removed=self.cluster.is_removed),
             old_seal=old_seal,
+            peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned below
         )
         self.cluster = make_side(self)
         self.traffic = Traffic(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)

@@ -16,6 +16,7 @@ from strongroom_cluster.formats import NEWEST
 from strongroom_cluster.forwarding.outcome import Answer, Forwarded
 from strongroom_cluster.postgresql.store import PostgresqlStore
 from strongroom_node.core import status
+from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.cluster_side import Loop
 from strongroom_node.core.founding import PRODUCT_VERSION
 from strongroom_node.ha.authority import AuthorityStore
@@ -172,6 +173,15 @@ class PostgresqlSide:
         if not await self.log.hand_over():
             raise Unavailable("no other node could take over")
         note_act()
+
+    def list_peers(self) -> Mapping[str, Peer]:
+        """Return every other node by its id, whether or not it is reachable."""
+        forward = self.store.peering.forward
+        return {
+            node_id: Peer(node.api_address, partial(forward, node_id, node.cluster_address.removeprefix("https://")))
+            for node_id, node in self.roster.all().items()
+            if node_id != self.node_id
+        }
 
     async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Hand the next root key to the other nodes; records to write with it."""

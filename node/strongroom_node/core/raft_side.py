@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core import status
+from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.cluster_side import Loop
 from strongroom_node.core.founding import PRODUCT_VERSION
 from strongroom_node.core.joining import Joining
@@ -71,6 +72,14 @@ class RaftSide(Cluster):
     def duties(self) -> Mapping[str, Loop]:
         """Look after the members, and save snapshots at their times."""
         return {"autopilot": self.autopilot.run, "snapshots": self.auto_snapshots.run}
+
+    def list_peers(self) -> Mapping[str, Peer]:
+        """Return every other node by its id, whether or not it is reachable."""
+        return {
+            node_id: Peer(self.roster.find(node_id).api_address, partial(self.store.peering.forward, node_id, address))
+            for node_id, address in self.log.members.addresses.items()
+            if node_id != self.node_id
+        }
 
     async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Hand the next root key to the other members; records to write with it.

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_cluster.forwarding.outcome import Answer as Reply
 from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused, ForwardUnknown
-from strongroom_node.core.ceremonies import endpoints
+from strongroom_node.core.ceremonies import endpoints, seal_peers
 from strongroom_node.core.cluster_side import Peers
 from strongroom_node.ha.cluster import FOR_ALL
 from strongroom_node.ha.gateway import KIND, LEAD
@@ -49,11 +49,14 @@ class PeerRequests:
         whether it did, and the other node can find out.
         """
         core = self._core
-        peers = core.cluster.peers
-        if peers is None:
+        peers, gateway = core.cluster.peers, core.cluster.gateway
+        if peers is None or gateway is None:
             raise ForwardRefused("this node has no cluster")
         if forwarded.header.get(KIND) in FOR_ALL:
             return await peers.answer(forwarded)
+        if forwarded.header.get(KIND) in seal_peers.REQUEST_KINDS:
+            keeper = core.keeper
+            return await seal_peers.handle_peer_request(forwarded, keeper.custody, keeper.staged, gateway.fresh)
         if not core.is_active:
             raise ForwardRefused("this node is not active")
         index = 0

@@ -41,7 +41,7 @@ from strongroom_node.server.plan import (
     storage_folder,
 )
 from strongroom_node.server.preflight import check_cluster_prerequisites
-from strongroom_node.server.seals import make_seals
+from strongroom_node.server.seals import SealReloader, make_seals
 from strongroom_node.storages.registry import Surroundings, find_storage
 from strongroom_node.telemetry.audit import watch_audit
 from strongroom_node.telemetry.following import Following
@@ -90,6 +90,7 @@ class Node:
             opened.store, seal, config, old_seal=old_seal, host=self._host(board), make_side=opened.make_side
         )
         self._peers = PeerRequests(self.core)
+        self._seals = SealReloader(self.config.seals, self.core.keeper, self.metrics)
         self._runtime = Runtime(self._pids)
         self._renewal = Renewal(self.core, self._reload_listeners)
         self._background = Background()
@@ -254,7 +255,7 @@ class Node:
         for setting in wanted.needs_restart:
             _log.warning("setting waits for a restart", setting=setting)
         self.core.auditing.reload(audit_rules(self.config, self.options))
-        is_good = self._reload_listeners()
+        is_good = all((self._seals.reload(self.config.seals), self._reload_listeners()))
         self._renewal.wake()
         _log.info("configuration reloaded", changed=",".join(wanted.changed))
         return is_good

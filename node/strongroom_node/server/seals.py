@@ -1,12 +1,18 @@
-"""Makes the seals of a configuration."""
+"""Creates the seals of a configuration, at startup and at a reload."""
 
 from collections.abc import Sequence
 
+import structlog
+
 from strongroom_node.config.seal import SealConfig
+from strongroom_node.core.ceremonies import Keeper
 from strongroom_node.seals.counted import CountedSeal
 from strongroom_node.seals.registry import make_seal
 from strongroom_node.telemetry.metrics import Metrics
+from strongroom_storage.seal.errors import SealConfigInvalid
 from strongroom_storage.seal.protocol import Seal
+
+_log = structlog.get_logger("server")
 
 
 def make_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal, Seal | None]:
@@ -14,9 +20,42 @@ def make_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal, S
 
     Raises SealConfigInvalid.
     """
-    active = next((stanza for stanza in stanzas if not stanza.disabled), SealConfig())
+    active = _find_active(stanzas)
     disabled = next((stanza for stanza in stanzas if stanza.disabled), None)
     seal = make_seal(active.type, active.settings)
     if seal.stores_keys:
         seal = CountedSeal(seal, metrics.seal_called)
     return seal, None if disabled is None else make_seal(disabled.type, disabled.settings)
+
+
+class SealReloader:
+    """Stages the seal of a reloaded configuration if it differs from the one in use.
+
+    A disabled stanza matters only at startup, so it is not compared.
+    """
+
+    def __init__(self, stanzas: Sequence[SealConfig], keeper: Keeper, metrics: Metrics) -> None:
+        self._keeper = keeper
+        self._metrics = metrics
+        self._stanzas = [(keeper.custody.seal, _find_active(stanzas))]  # of the seal in use and of the staged one
+
+    def reload(self, stanzas: Sequence[SealConfig]) -> bool:
+        """Stage the configured seal in place of an earlier one. Return False, and log why, if its stanza is invalid."""
+        keeper, stanza = self._keeper, _find_active(stanzas)
+        self._stanzas = [entry for entry in self._stanzas if entry[0] is keeper.custody.seal]
+        keeper.stage_seal(None)
+        if any(stanza == running for _, running in self._stanzas):
+            return True
+        try:
+            seal, _ = make_seals([stanza], self._metrics)
+        except SealConfigInvalid as error:
+            _log.error("new seal was not staged", reason=str(error))
+            return False
+        self._stanzas.append((seal, stanza))
+        keeper.stage_seal(seal)
+        _log.warning("new seal staged, run operator change-seal unless it is adopted", kind=seal.kind, seal=repr(seal))
+        return True
+
+
+def _find_active(stanzas: Sequence[SealConfig]) -> SealConfig:
+    return next((stanza for stanza in stanzas if not stanza.disabled), SealConfig())

@@ -269,6 +269,22 @@ async def test_a_node_leaves_and_enters_again(cluster, until):
     assert not cluster.failures
 
 
+async def test_a_rewrapped_root_key_survives_a_power_cut(tmp_path, until):
+    store = alone(tmp_path)
+    store.bootstrap()
+    await store.enter(None)
+    await until(lambda: store.log.is_active)
+    await fill(store, 3)
+    await store.barrier.put_plain({"core/hsm/barrier-unseal-keys": b"under the new seal"})
+    await store.close()
+    shutil.rmtree(tmp_path / "n0" / "store")
+    (tmp_path / "n0" / "state").write_text('{"boot": "another", "is_clean": false, "format": 1}')
+    restarted = alone(tmp_path)
+    wrapped_key = restarted.barrier.get_plain("core/hsm/barrier-unseal-keys")
+    await restarted.close()
+    assert wrapped_key == b"under the new seal"
+
+
 async def test_after_a_power_cut_a_sealed_node_knows_its_newest_keys(tmp_path, until):
     store = alone(tmp_path)
     store.bootstrap()

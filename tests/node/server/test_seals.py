@@ -1,9 +1,10 @@
 """The seals of a configuration: which one is used, which one is left."""
 
 import pytest
+from support.house import House
 
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.server.seals import make_seals
+from strongroom_node.server.seals import SealReloader, make_seals
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid
 
@@ -34,3 +35,21 @@ def test_shamir_is_used_if_nothing_else_is_said():
 def test_a_disabled_one_must_be_right_too():
     with pytest.raises(SealConfigInvalid, match="current_key_id is required"):
         make_seals((STATIC, SealConfig("static", disabled=True)), Metrics())
+
+
+async def test_a_reload_stages_only_a_valid_seal_that_differs():
+    keeper = House(seal=make_seals((STATIC,), Metrics())[0]).keeper
+    reloader = SealReloader((STATIC,), keeper, Metrics())
+    new = SealConfig("static", settings={"current_key_id": "new", "current_key": "33" * 32})
+    assert reloader.reload((STATIC, OLD))
+    assert keeper.staged.seal is None
+    assert reloader.reload((new,))
+    assert "'new'" in repr(keeper.staged.seal)
+    assert not reloader.reload((SealConfig("static"),))
+    assert keeper.staged.seal is None
+
+    reloader.reload((new,))
+    await keeper.staged.adopt(keeper.staged.seal)
+    assert reloader.reload((new,))
+    assert keeper.staged.seal is None
+    await keeper.stop()

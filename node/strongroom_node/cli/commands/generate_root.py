@@ -131,7 +131,7 @@ def _update(context: Context) -> int:
         advice = wrap(NOT_STARTED.format(program=context.program).strip(), 0)
         length = status.get("otp_length") or OTP_LENGTH_DEFAULT
         raise UsageFailed(f"{advice}\n{wrap(OTP_LENGTH.format(length=length), 0)}")
-    nonce, key = context.flags.text("nonce"), _key(context, plain(status.get("nonce", "")))
+    nonce, key = context.flags.text("nonce"), read_share(context, plain(status.get("nonce", "")))
     if not context.arguments:
         nonce = plain(status.get("nonce", ""))
     if not nonce:
@@ -140,7 +140,8 @@ def _update(context: Context) -> int:
     return _print(context, context.call("Error posting unseal key", "PUT", f"{_path(context)}/update", body).data())
 
 
-def _key(context: Context, nonce: str) -> str:
+def read_share(context: Context, nonce: str) -> str:
+    """Read a key share from the argument, standard input or a hidden prompt. Raises UsageFailed."""
     if context.arguments:
         return context.streams.text_of(context.arguments[0].strip())
     if context.flags.on("non-interactive"):

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from strongroom_cluster.joining import derive_join_key
+from strongroom_node.core.ceremonies.recovery_verifier import build_verifier, is_verifier_current
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.seals.shamir import ShamirSeal
 from strongroom_storage import codec
@@ -29,6 +30,7 @@ SEAL_CONFIG_PATH: Final = "core/seal-config"
 ROOT_KEY_PATH: Final = "core/hsm/barrier-unseal-keys"
 RECOVERY_CONFIG_PATH: Final = "core/recovery-config"
 RECOVERY_KEY_PATH: Final = "core/recovery-key"
+RECOVERY_VERIFIER_PATH: Final = "core/recovery-key-verifier"
 JOIN_KEY_PATH: Final = "core/hsm/join-key"
 """The key that nodes prove to hold when they join; its wrapped form is told to anybody (`cluster.joining`)."""
 
@@ -37,6 +39,7 @@ JOIN_KEY_PATH: Final = "core/hsm/join-key"
 _ROOT: Final = b"root\x00"
 _RECOVERY: Final = b"recovery\x00"
 _JOIN: Final = b"join\x00"
+_PROBE: Final = b"probe\x00"
 NO_PLAN: Final = SharePlan(0, 0)
 
 
@@ -125,20 +128,59 @@ class Custody:
         return self.entropy(KEY_BYTES)
 
     async def wrapped_root(self, root_key: bytes, unseal_key: bytes | None) -> dict[str, bytes]:
-        """The records that keep `root_key`, and the join key derived from it.
+        """Build the records of `root_key` and of the join key derived from it. Only a Shamir seal uses `unseal_key`."""
+        return await _wrap_root(_keyed(self.seal, unseal_key), root_key)
 
-        A Shamir seal is given its key, the others have theirs.
-        """
-        seal = _keyed(self.seal, unseal_key)
+    async def wrap_recovery(
+        self, seal: Seal, recovery_key: bytes, plan: SharePlan, root_key: bytes
+    ) -> dict[str, bytes]:
+        """Build the records of the recovery key: wrapped by `seal`, its share counts, and its verifier."""
+        blob = await _wrap(seal, _RECOVERY + recovery_key)
         return {
-            ROOT_KEY_PATH: await _wrap(seal, _ROOT + root_key),
-            JOIN_KEY_PATH: await _wrap(seal, _JOIN + derive_join_key(root_key).reveal()),
+            RECOVERY_KEY_PATH: blob,
+            RECOVERY_CONFIG_PATH: self.config_record(plan, "shamir"),
+            RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, recovery_key),
         }
 
-    async def wrapped_recovery(self, recovery_key: bytes, plan: SharePlan) -> dict[str, bytes]:
-        """The records that keep the recovery key."""
-        blob = await _wrap(self.seal, _RECOVERY + recovery_key)
-        return {RECOVERY_KEY_PATH: blob, RECOVERY_CONFIG_PATH: self.config_record(plan, "shamir")}
+    async def build_seal_records(self, seal: Seal, root_key: bytes, held_key: bytes) -> dict[str, bytes | None]:
+        """Build every record that puts the store under another seal; None deletes one. Raises SealError.
+
+        Key holders keep their shares: `held_key`, which the shares combine to, becomes the recovery key of an
+        auto-unseal seal or the unseal key of a Shamir seal.
+        """
+        plan = self.authority()
+        records: dict[str, bytes | None] = {**await _wrap_root(_keyed(seal, held_key), root_key)}
+        if seal.stores_keys:
+            records[SEAL_CONFIG_PATH] = self.config_record(SharePlan(1, 1), seal.kind)
+            return records | await self.wrap_recovery(seal, held_key, plan, root_key)
+        records[SEAL_CONFIG_PATH] = self.config_record(plan, seal.kind)
+        return records | dict.fromkeys((RECOVERY_KEY_PATH, RECOVERY_CONFIG_PATH, RECOVERY_VERIFIER_PATH))
+
+    async def rebuild_verifier(self, root_key: bytes, blob: bytes | None = None) -> dict[str, bytes]:
+        """Build the verifier record of a wrapped recovery key, by default the stored one. Calls the seal.
+
+        Returns no record if there is no recovery key.
+        """
+        blob = blob or self.barrier.get_plain(RECOVERY_KEY_PATH)
+        if blob is None:
+            return {}
+        return {RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, await _opened(blob, _RECOVERY, self.seal))}
+
+    async def is_wrapped_by(self, seal: Seal) -> bool:
+        """Return whether the stored root key is under the current key of `seal`. Raises SealError if unreachable."""
+        blob = self.barrier.get_plain(ROOT_KEY_PATH)
+        if blob is None or self._stored_kind() != seal.kind:
+            return False
+        try:
+            if seal.stores_keys:
+                await _opened(blob, _ROOT, seal)
+            return seal.is_current(blob)
+        except UnwrapFailed:
+            return False
+
+    def use_seal(self, seal: Seal) -> None:
+        """Replace the configured seal by one that has wrapped the stored keys."""
+        self.seal, self.old_seal, self._under_old = seal, None, None
 
     def config_record(self, plan: SharePlan, kind: str) -> bytes:
         """The stored form of a plan. Whoever changes it on disk gains nothing: too few shares make a wrong key."""
@@ -198,6 +240,14 @@ class Custody:
             return
         await self.check_recovery_key(key)
 
+    async def authenticate_offline(self, key: bytes) -> None:
+        """Authenticate like `authenticate`, but without the seal if the recovery key has a current verifier."""
+        blob, verifier = self.barrier.get_plain(RECOVERY_KEY_PATH), self._read_current_verifier()
+        if blob is None or verifier is None:
+            await self.authenticate(key)
+        elif not hmac.compare_digest(verifier, build_verifier(self.barrier.keys.root_key(), blob, key)):
+            raise UnwrapFailed("recovery key does not match submitted values")
+
     async def check_recovery_key(self, key: bytes) -> None:
         """Raise UnwrapFailed unless `key` is the recovery key."""
         if self.barrier.get_plain(RECOVERY_KEY_PATH) is None:
@@ -207,7 +257,10 @@ class Custody:
             raise UnwrapFailed("recovery key does not match submitted values")
 
     async def rewrapped(self) -> dict[str, bytes]:
-        """Records to write so that all are under the seal's current key; empty if all are, or a migration is due."""
+        """Build the records that put the stored keys under the seal's current key, and renew a stale verifier.
+
+        Returns none if everything is current, or a migration is pending.
+        """
         if self.guard is not self.seal:
             return {}
         changed = {}
@@ -216,7 +269,15 @@ class Custody:
             if blob is not None and not self.seal.is_current(blob):
                 with await self.seal.unwrap(blob) as opened:
                     changed[path] = await _wrap(self.seal, opened.reveal())
+        if RECOVERY_KEY_PATH in changed or self._read_current_verifier() is None:
+            changed |= await self.rebuild_verifier(self.barrier.keys.root_key(), changed.get(RECOVERY_KEY_PATH))
         return changed
+
+    def _read_current_verifier(self) -> bytes | None:
+        blob, verifier = (self.barrier.get_plain(path) for path in (RECOVERY_KEY_PATH, RECOVERY_VERIFIER_PATH))
+        if blob is None or verifier is None or not is_verifier_current(verifier, self.barrier.keys.root_key(), blob):
+            return None
+        return verifier
 
     async def _locked(self, step: Callable[[], Awaitable[T]]) -> T:
         async with self._lock:
@@ -267,6 +328,24 @@ class Custody:
         except CodecInvalid as error:
             raise StoreDamaged(f"{path} is not readable: restore a snapshot") from error
         return config if isinstance(config, dict) else {}
+
+
+async def wrap_probe(seal: Seal) -> bytes:
+    """Wrap a random value for `check_probe`, and verify the round trip. Raises SealError."""
+    return await _wrap(seal, _PROBE + random_bytes(KEY_BYTES)) if seal.stores_keys else b""
+
+
+async def check_probe(seal: Seal, probe: bytes) -> None:
+    """Raise SealError unless `seal` unwraps a probe. A Shamir seal has no key of its own to check."""
+    if seal.stores_keys:
+        await _opened(probe, _PROBE, seal)
+
+
+async def _wrap_root(seal: Seal, root_key: bytes) -> dict[str, bytes]:
+    return {
+        ROOT_KEY_PATH: await _wrap(seal, _ROOT + root_key),
+        JOIN_KEY_PATH: await _wrap(seal, _JOIN + derive_join_key(root_key).reveal()),
+    }
 
 
 def _unpacked(record: bytes) -> dict[str, object]:

@@ -114,7 +114,7 @@ class GenerateRoot:
         with refusals("failed to compute root key: "):
             key = join_key(shares, authority.threshold)
         with refusals("root generation aborted: "):
-            await self._custody.authenticate(key)
+            await self._custody.authenticate_offline(key)
         answer = self._answer(attempt, authority.threshold, await self._encoded_token(attempt))
         self.forget()
         return answer

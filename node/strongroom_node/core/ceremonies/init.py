@@ -124,7 +124,7 @@ async def make_keys(order: InitOrder, custody: Custody) -> InitKeys:
             records = await custody.wrapped_root(root_key, None)
             records[SEAL_CONFIG_PATH] = custody.config_record(SharePlan(1, 1), kind)
             if has_shares:
-                records |= await custody.wrapped_recovery(held_key, order.plan)
+                records |= await custody.wrap_recovery(custody.seal, held_key, order.plan, root_key)
         else:
             records = await custody.wrapped_root(root_key, held_key)
             records[SEAL_CONFIG_PATH] = custody.config_record(order.plan, kind)

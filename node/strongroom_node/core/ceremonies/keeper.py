@@ -3,7 +3,7 @@
 import asyncio
 import base64
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 import structlog
@@ -17,7 +17,10 @@ from strongroom_node.core.ceremonies.migration import Migration
 from strongroom_node.core.ceremonies.opening import Opening
 from strongroom_node.core.ceremonies.refusals import refusals
 from strongroom_node.core.ceremonies.rekey import Rekey, Succeed, nothing_more
+from strongroom_node.core.ceremonies.seal_change import SealChange
+from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.ceremonies.seal_watch import SealWatch
+from strongroom_node.core.ceremonies.staged_seal import StagedSeal
 from strongroom_node.core.ceremonies.unsealing import Newcomer, Unsealing
 from strongroom_node.sdk.errors import BadRequest, Internal
 from strongroom_storage.barrier.barrier import Barrier
@@ -58,6 +61,7 @@ class Keeper:
         succeed: Succeed = nothing_more,
         facts: Callable[[], NodeFacts] = _no_facts,
         old_seal: Seal | None = None,
+        peers: Callable[[], Mapping[str, Peer]] = dict,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Callbacks run with the keeper's lock held: they must not call it.
@@ -68,7 +72,7 @@ class Keeper:
         `before_init` makes the log take writes, where that takes a cluster. `succeed` is asked before a new root key is
         in force, for what is replaced with it.
         `make_root_token` stores and returns a root token, `discard_root_token` revokes one nobody could be given.
-        `old_seal` is the disabled one of the configuration, which a migration leaves.
+        `old_seal` is the disabled one of the configuration, which a migration leaves. `peers` returns the other nodes.
         """
         self.custody = Custody(barrier, seal, old_seal)
         self._barrier = barrier
@@ -85,12 +89,15 @@ class Keeper:
         self._has_seal = asyncio.Event()
         """Set once it is known which shares are asked for: this node was invited or initialized."""
         self._seals_work = Background()  # as long as the node runs
+        self._staging = Background()  # likewise, but it outlives a change of the seal
         self._watching = Background()  # as long as it is open
         self.watch = SealWatch(seal, self.tend, clock)
         self.opening = Opening(self.custody, self._open_by_itself, clock)
         self.rekey = Rekey(self.custody, succeed, is_recovery=False)
         self.rekey_recovery = Rekey(self.custody, nothing_more, is_recovery=True)
         self.generate_root = GenerateRoot(self.custody, make_root_token, discard_root_token)
+        self.staged = StagedSeal(self.custody, self._use_seal)
+        self.seal_change = SealChange(self.custody, self.staged, peers)
 
     @property
     def is_initialized(self) -> bool:
@@ -115,7 +122,13 @@ class Keeper:
         for seal in (self.custody.seal, self.custody.old_seal):
             if seal is not None:
                 self._seals_work.start("seal", seal.run)
+        self._staging.start("staged seal", self.staged.run)
         await self.opening.start(pause)
+
+    def stage_seal(self, seal: Seal | None) -> None:
+        """Stage the seal of a reloaded configuration, or none. Cancels a seal change: its keys were for another."""
+        self.seal_change.forget()
+        self.staged.replace(seal)
 
     @property
     def seal_unreachable_seconds(self) -> float:
@@ -188,7 +201,7 @@ class Keeper:
     async def stop(self) -> None:
         """At the end of a node: as `seal`, but whatever the core does at its own end is left to it."""
         await self.opening.stop()
-        await self._seals_work.stop()
+        await self._staging.stop()
         await self.custody.alone(self._stop)
 
     def seal_status(self) -> dict[str, Any]:
@@ -270,7 +283,18 @@ class Keeper:
             await self._close()
             log.info("sealed")
 
+    async def _use_seal(self, seal: Seal) -> None:
+        self.custody.use_seal(seal)
+        self.seal_change.forget()
+        await self._watching.stop()
+        await self._seals_work.stop()
+        self._seals_work.start("seal", seal.run)
+        self.watch = SealWatch(seal, self.tend, self._clock)
+        if self.has_recovery_keys and not self.is_sealed:
+            self._watching.start("seal watch", self.watch.run)
+
     async def _stop(self) -> None:
+        await self._seals_work.stop()
         await self._watching.stop()
         self._forget()
         self._barrier.seal()
@@ -295,7 +319,7 @@ class Keeper:
         log.info("unsealed")
 
     def _forget(self) -> None:
-        for ceremony in (self.rekey, self.rekey_recovery, self.generate_root):
+        for ceremony in (self.rekey, self.rekey_recovery, self.generate_root, self.seal_change):
             ceremony.forget()
         self._migration.forget()
         self._unsealing.reset()

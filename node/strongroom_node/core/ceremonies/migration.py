@@ -10,16 +10,12 @@ from collections.abc import Mapping
 import structlog
 
 from strongroom_node.core.ceremonies.custody import (
-    RECOVERY_CONFIG_PATH,
-    RECOVERY_KEY_PATH,
     ROOT_KEY_PATH,
-    SEAL_CONFIG_PATH,
     Custody,
 )
 from strongroom_node.core.ceremonies.refusals import refusals
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.errors import NotActive
-from strongroom_storage.seal.shares import SharePlan
 
 log = structlog.get_logger(__name__)
 
@@ -56,15 +52,8 @@ class Migration:
         Raises Unavailable or BadRequest, and then nothing has changed.
         """
         custody = self._custody
-        plan = custody.authority()
         with refusals("the new seal cannot keep the keys: "):
-            records: dict[str, bytes | None] = {**await custody.wrapped_root(root_key, held_key)}
-            if custody.seal.stores_keys:
-                records[SEAL_CONFIG_PATH] = custody.config_record(SharePlan(1, 1), custody.seal.kind)
-                records |= await custody.wrapped_recovery(held_key, plan)
-            else:
-                records[SEAL_CONFIG_PATH] = custody.config_record(plan, custody.seal.kind)
-                records |= {RECOVERY_KEY_PATH: None, RECOVERY_CONFIG_PATH: None}
+            records = await custody.build_seal_records(custody.seal, root_key, held_key)
         self._records, self._replaces = records, custody.barrier.get_plain(ROOT_KEY_PATH)
 
     async def commit(self) -> None:

@@ -254,13 +254,17 @@ class Rekey:
     async def _perform(self, new_key: bytes, plan: SharePlan) -> None:
         """Put the new key into effect: one commit, after which only the new shares work."""
         custody = self._custody
+        if custody.guard is not custody.seal:  # the new keys would be wrapped by a seal that the store is not under
+            raise BadRequest("the active node is configured with another seal than the stored keys are under")
         with refusals():
             if self._is_recovery:
-                await custody.barrier.put_plain(await custody.wrapped_recovery(new_key, plan))
+                records = await custody.wrap_recovery(custody.seal, new_key, plan, custody.barrier.keys.root_key())
+                await custody.barrier.put_plain(records)
                 return
             root_key = custody.new_key()
             records = await custody.wrapped_root(root_key, None if custody.seal.stores_keys else new_key)
             records[SEAL_CONFIG_PATH] = custody.config_record(plan, custody.seal.kind)
+            records |= await custody.rebuild_verifier(root_key)
             await custody.barrier.keyring.rekey(root_key, records, await self._succeed(root_key))
 
     async def _keep_backup(self, progress: RekeyProgress, given: Sequence[bytes]) -> None:

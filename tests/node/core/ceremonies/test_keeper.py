@@ -288,11 +288,10 @@ async def test_ceremonies_tell_that_the_seal_is_away():
     await house.store.start()
     keys = (await house.ask("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1}))["recovery_keys"]
     service.failure = SealUnavailable("connection refused")
-    attempt = await house.ask("PUT", "generate-root/attempt", {})
-    rekey = await house.ask("PUT", "rekey-recovery-key/init", {"secret_shares": 1, "secret_threshold": 1})
-    for path, nonce in (("generate-root/update", attempt["nonce"]), ("rekey-recovery-key/update", rekey["nonce"])):
+    for path in ("rekey", "rekey-recovery-key"):
+        nonce = (await house.ask("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
         with pytest.raises(Unavailable, match="the seal cannot be reached: connection refused"):
-            await house.ask("PUT", path, {"key": keys[0], "nonce": nonce})
+            await house.ask("PUT", f"{path}/update", {"key": keys[0], "nonce": nonce})
     await house.write(b"an open node does not need it")
     await house.keeper.seal()
     with pytest.raises(Unavailable, match="the seal cannot be reached"):

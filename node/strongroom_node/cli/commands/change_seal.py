@@ -1,0 +1,96 @@
+"""`operator change-seal`: key holders move an unsealed cluster to the seal in its reloaded configuration."""
+
+from typing import Final
+
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.generate_root import read_share
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.failures import OK, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.output import print_value, print_warnings
+from strongroom_node.cli.plain import plain, wrap
+from strongroom_node.cli.table import columns
+from strongroom_node.client.request import Reply
+from strongroom_node.client.secret import Body
+
+_INIT_PATH: Final = "sys/seal-change/init"
+_NOT_STARTED: Final = 'No seal change is in progress. Start one with "{program} operator change-seal -init".'
+_COMPLETE: Final = (
+    "Success! The seal is changed. Save a snapshot now: earlier ones open only with the old seal. Then remove the old "
+    "seal's stanza from the configuration."
+)
+
+
+def _run(context: Context) -> int:
+    flags = context.flags
+    skip_nodes = flags.many("skip-nodes")
+    if skip_nodes and not flags.on("init"):
+        raise UsageFailed("-skip-nodes is valid only with -init")
+    if flags.on("cancel"):
+        context.call("Error canceling the seal change", "DELETE", _INIT_PATH)
+        context.streams.line("Success! Seal change canceled (if it was started)")
+        return OK
+    if flags.on("init"):
+        body = {"skip_nodes": ",".join(skip_nodes)}
+        return _print(context, context.call("Error starting the seal change", "PUT", _INIT_PATH, body))
+    response = context.call("Error reading the seal change status", "GET", _INIT_PATH)
+    return _print(context, response if flags.on("status") else _submit_key(context, response.data()))
+
+
+def _submit_key(context: Context, status: Body) -> Reply:
+    if not status.get("started"):
+        raise UsageFailed(_NOT_STARTED.format(program=context.program))
+    nonce = context.flags.text("nonce")
+    if not context.arguments:
+        nonce = nonce or plain(status.get("nonce", ""))
+        context.streams.note(f"New seal: {plain(status.get('new_seal') or status.get('new_seal_type'))}")
+    elif not nonce:
+        raise UsageFailed("Missing nonce value: specify it with the -nonce flag")
+    body = {"key": read_share(context, nonce), "nonce": nonce}
+    return context.call("Error submitting the key", "PUT", "sys/seal-change/update", body)
+
+
+def _print(context: Context, response: Reply) -> int:
+    status = response.data()
+    print_warnings(context, response.json().get("warnings"))
+    if context.format != "table":
+        return print_value(context, status)
+    rows = [
+        ("Nonce", plain(status.get("nonce") or "n/a")),
+        ("Started", plain(bool(status.get("started")))),
+        ("Progress", f"{plain(status.get('progress', 0))}/{plain(status.get('required', 0))}"),
+        ("Complete", plain(bool(status.get("complete")))),
+        ("Seal Type", plain(status.get("seal_type", ""))),
+        ("New Seal", plain(status.get("new_seal") or status.get("new_seal_type") or "n/a")),
+    ]
+    if status.get("skip_nodes"):
+        rows.append(("Skipped Nodes", ", ".join(map(plain, status["skip_nodes"]))))
+    context.streams.line(columns(rows))
+    if status.get("complete"):
+        context.streams.line("\n" + wrap(_COMPLETE, 0))
+    return OK
+
+
+CHANGE_SEAL: Final = Command(
+    "[options] [KEY]",
+    """Moves an unsealed cluster to another seal without a restart, even if the old seal's KMS
+is gone. First put the new seal into the configuration file of every node and reload
+them. Each step needs a token with sudo on sys/seal-change/*.
+
+    $ vault operator change-seal -init
+
+Then a threshold of key holders each submit a recovery key (an unseal key with the Shamir
+seal). It is prompted for unless it is an argument; "-" reads it from standard input.
+
+    $ vault operator change-seal""",
+    _run,
+    flags=(
+        FORMAT,
+        Flag("cancel", "Cancel the seal change in progress.", kind="bool"),
+        Flag("init", "Check the new seal on every node and start the change.", kind="bool"),
+        Flag("nonce", "The nonce that -init printed. Required if the key is an argument."),
+        Flag("skip-nodes", "With -init: ids of standby nodes that are down or sealed, with commas.", kind="strings"),
+        Flag("status", "Show the new seal and the progress.", kind="bool"),
+    ),
+    arguments_max=1,
+)

@@ -1,0 +1,28 @@
+"""Checks the recovery key without the seal, so that recovery keys still authorize while the KMS is unreachable. Pure.
+
+The verifier is two HMAC-SHA256 tags under a key derived from the root key, so write access to the storage is not enough
+to plant one. Both tags cover the wrapped recovery key: if a node of an older version replaces that record and leaves
+the verifier, the verifier is recognized as stale and the retired recovery key does not pass.
+"""
+
+import hashlib
+import hmac
+from typing import Final
+
+_TAG_BYTES: Final = hashlib.sha256().digest_size
+_CONTEXT: Final = b"strongroom recovery key verifier v1"
+
+
+def build_verifier(root_key: bytes, wrapped_key: bytes, recovery_key: bytes) -> bytes:
+    """Build the verifier of `recovery_key`, whose stored form is `wrapped_key`."""
+    return _compute_tag(root_key, wrapped_key, b"") + _compute_tag(root_key, wrapped_key, recovery_key)
+
+
+def is_verifier_current(verifier: bytes, root_key: bytes, wrapped_key: bytes) -> bool:
+    """Return whether a verifier was built under this root key for this stored recovery key."""
+    return hmac.compare_digest(verifier[:_TAG_BYTES], _compute_tag(root_key, wrapped_key, b""))
+
+
+def _compute_tag(root_key: bytes, wrapped_key: bytes, recovery_key: bytes) -> bytes:
+    key = hmac.digest(root_key, _CONTEXT, "sha256")
+    return hmac.digest(key, hashlib.sha256(wrapped_key).digest() + recovery_key, "sha256")

@@ -1,0 +1,197 @@
+"""`sys/seal-change`: rewraps the keys of an unsealed cluster under the staged seal, without calling the old one.
+
+The root key comes from memory, the new seal from the configuration file, and the authorization from a threshold of
+recovery (or unseal) keys. See docs/adr/0022-online-seal-change.md.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import structlog
+
+from strongroom_node.core.ceremonies.custody import NO_PLAN, RECOVERY_KEY_PATH, ROOT_KEY_PATH, Custody, wrap_probe
+from strongroom_node.core.ceremonies.refusals import refusals
+from strongroom_node.core.ceremonies.seal_peers import ADOPT, CHECK, Peer, send_to_peers
+from strongroom_node.core.ceremonies.staged_seal import StagedSeal
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.seal.errors import SealError
+from strongroom_storage.seal.progress import ShareCollector
+from strongroom_storage.seal.protocol import Seal
+from strongroom_storage.seal.shares import check_belongs, join_key
+
+_NOTHING_STAGED: Final = (
+    "no new seal is staged on the active node: put its stanza into the configuration file of every node and reload"
+    " them (SIGHUP)"
+)
+_NOT_STARTED: Final = "no seal change is in progress; a configuration reload or a failover cancels one"
+_SKIPPED: Final = (
+    "These nodes were skipped: {nodes}. Give them the new seal's configuration. A Raft node that is stopped or sealed"
+    " cannot receive the new keys: empty its storage directory and let it join again."
+)
+_UNCONFIRMED: Final = (
+    "The seal is changed, but these nodes have not confirmed it; do not restart them until their log says"
+    ' "staged seal adopted": {failures}'
+)
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class _Attempt:
+    """One seal change. It is bound to the seal that its key holders were shown."""
+
+    seal: Seal
+    skip_nodes: frozenset[str]
+    nonce: str = field(default_factory=random_uuid)
+    shares: ShareCollector = field(default_factory=ShareCollector)
+
+
+class SealChange:
+    """Runs at most one attempt at a time, on the active node. `peers` returns the other nodes by their ids."""
+
+    def __init__(self, custody: Custody, staged: StagedSeal, peers: Callable[[], Mapping[str, Peer]]) -> None:
+        self._custody = custody
+        self._staged = staged
+        self._peers = peers
+        self._attempt: _Attempt | None = None
+
+    def forget(self) -> None:
+        """Drop the attempt and wipe its shares."""
+        if self._attempt is not None:
+            self._attempt.shares.forget()
+            self._attempt = None
+
+    def status(self) -> dict[str, Any]:
+        """Return the current and the staged seal, and the progress of the attempt."""
+        attempt, staged = self._attempt, self._staged.seal
+        return {
+            "started": attempt is not None,
+            "nonce": "" if attempt is None else attempt.nonce,
+            "progress": 0 if attempt is None else len(attempt.shares),
+            "required": self._custody.authority().threshold,
+            "complete": False,
+            "seal_type": self._custody.seal.kind,
+            "new_seal_type": "" if staged is None else staged.kind,
+            "new_seal": repr(staged).strip("<>") if staged is not None and staged.stores_keys else "",
+            "skip_nodes": [] if attempt is None else sorted(attempt.skip_nodes),
+        }
+
+    async def start(self, skip_nodes: Sequence[str] = ()) -> dict[str, Any]:
+        """Check the staged seal on every node, start an attempt, and return its status.
+
+        Raises BadRequest or Unavailable.
+        """
+        return await self._custody.alone(lambda: self._start(frozenset(skip_nodes)))
+
+    async def cancel(self) -> None:
+        """Cancel the attempt, if there is one."""
+
+        async def step() -> None:
+            self.forget()
+
+        await self._custody.alone(step)
+
+    async def update(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
+        """Take one share, and return the status with warnings. The last share changes the seal.
+
+        Raises BadRequest or Unavailable; if that happens at the last share, all shares must be submitted again.
+        """
+        return await self._custody.alone(lambda: self._update(share, nonce))
+
+    async def _start(self, skip_nodes: frozenset[str]) -> dict[str, Any]:
+        seal = self._staged.seal
+        if self._attempt is not None:
+            raise BadRequest("a seal change is already in progress")
+        if seal is None:
+            raise BadRequest(_NOTHING_STAGED)
+        if self._custody.authority() == NO_PLAN:
+            raise BadRequest("the cluster was initialized without recovery keys, so nothing can authorize this")
+        if unknown := skip_nodes - self._peers().keys():
+            raise BadRequest(f"skip_nodes: {min(unknown)!r} is not the id of a standby node")
+        attempt = _Attempt(seal, skip_nodes)
+        await self._check_nodes(attempt)
+        self._require_staged(attempt)
+        self._attempt = attempt
+        log.info("seal change started", before=self._custody.seal.kind, after=seal.kind, seal=repr(seal))
+        return self.status()
+
+    async def _update(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
+        attempt = self._attempt
+        if attempt is None:
+            raise BadRequest(_NOT_STARTED)
+        if nonce != attempt.nonce:
+            raise BadRequest("incorrect nonce supplied for this seal change")
+        threshold = self._custody.authority().threshold
+        with refusals("invalid key: "):
+            check_belongs(share, threshold)
+        if attempt.shares.has(share):
+            raise BadRequest("given key has already been provided during this seal change")
+        attempt.shares.add(share)
+        status = self.status()
+        shares = attempt.shares.take(threshold)
+        if shares is None:
+            return status, []
+        with refusals("invalid key: "):
+            held_key = join_key(shares, threshold)
+        await self._commit(attempt, held_key)
+        status |= {"complete": True, "seal_type": attempt.seal.kind}
+        return status, await self._notify_nodes(attempt)
+
+    async def _commit(self, attempt: _Attempt, held_key: bytes) -> None:
+        """Verify the key, and replace all seal records in one commit. Everything else that can fail comes first."""
+        custody, barrier = self._custody, self._custody.barrier
+        replaced = self._read_wrapped_keys()
+        with refusals("key verification failed, submit all keys again: "):
+            root_key = barrier.keys.root_key()
+            await custody.authenticate_offline(held_key)
+        try:
+            records = await custody.build_seal_records(attempt.seal, root_key, held_key)
+        except SealError as error:
+            raise _translate_seal_error(error) from error
+        await self._check_nodes(attempt)
+        self._require_staged(attempt)
+        with refusals():
+            # A snapshot restore, or a rekey under another leader, may have replaced the keys during the KMS calls.
+            if self._read_wrapped_keys() != replaced or not barrier.keys.is_root_key(root_key):
+                raise Unavailable("the stored keys were replaced meanwhile, and the seal was not changed")
+            await barrier.put_plain(records)
+        log.info("seal changed", before=custody.seal.kind, after=attempt.seal.kind, seal=repr(attempt.seal))
+        self.forget()
+        await self._staged.adopt(attempt.seal)
+
+    async def _check_nodes(self, attempt: _Attempt) -> None:
+        """Raise unless the new seal round-trips here, and every node that is not skipped unwraps its output."""
+        try:
+            probe = await wrap_probe(attempt.seal)
+        except SealError as error:
+            raise _translate_seal_error(error) from error
+        if failures := await send_to_peers(self._select_peers(attempt), CHECK, attempt.seal.kind, probe):
+            raise BadRequest(
+                f"these nodes could not restart under the new seal, so nothing was changed: {'; '.join(failures)}."
+                " Fix them, or start the change with their ids in skip_nodes"
+            )
+
+    async def _notify_nodes(self, attempt: _Attempt) -> list[str]:
+        """Wait until the other nodes have applied the change, and return warnings about those that have not."""
+        warnings = []
+        if failures := await send_to_peers(self._select_peers(attempt), ADOPT, attempt.seal.kind):
+            warnings.append(_UNCONFIRMED.format(failures="; ".join(failures)))
+        if attempt.skip_nodes:
+            warnings.append(_SKIPPED.format(nodes=", ".join(sorted(attempt.skip_nodes))))
+        return warnings
+
+    def _select_peers(self, attempt: _Attempt) -> dict[str, Peer]:
+        return {node_id: peer for node_id, peer in self._peers().items() if node_id not in attempt.skip_nodes}
+
+    def _require_staged(self, attempt: _Attempt) -> None:
+        if self._staged.seal is not attempt.seal:
+            raise BadRequest("the configuration was reloaded meanwhile: start the seal change again")
+
+    def _read_wrapped_keys(self) -> list[bytes | None]:
+        return [self._custody.barrier.get_plain(path) for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)]
+
+
+def _translate_seal_error(error: SealError) -> Unavailable:
+    return Unavailable(f"the new seal cannot wrap and unwrap a key, so nothing was changed: {error}")

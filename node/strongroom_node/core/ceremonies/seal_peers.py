@@ -1,0 +1,83 @@
+"""The two requests that the active node sends to the other nodes during a seal change. Neither carries a key."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final, NamedTuple
+
+from strongroom_cluster.forwarding.outcome import Answer, Forwarded, ForwardRefused, ForwardUnknown
+from strongroom_node.core.ceremonies.custody import Custody, check_probe
+from strongroom_node.core.ceremonies.staged_seal import StagedSeal
+from strongroom_node.ha.gateway import KIND
+from strongroom_node.sdk.errors import RequestError
+from strongroom_storage.errors import StorageError
+
+CHECK: Final = "seal-check"
+"""Prove that the node's configured seal unwraps the payload, a probe that the new seal wrapped."""
+
+ADOPT: Final = "seal-adopt"
+"""Apply the committed change and switch to the staged seal."""
+
+REQUEST_KINDS: Final = frozenset({CHECK, ADOPT})
+
+PEER_TIMEOUT_SECONDS: Final = 20.0
+"""Enough for a few KMS calls; two rounds still fit into the 60 seconds after which clients give up."""
+
+_SEAL_TYPE: Final = "seal"
+_RESULT: Final = "result"
+_OK: Final = "ok"
+_REASON_BYTES_MAX: Final = 512
+
+
+class Peer(NamedTuple):
+    """Another node. Messages give its API address too, because its id may be a generated UUID."""
+
+    api_address: str
+    send: Callable[[Mapping[str, str], bytes, float], Awaitable[Answer]]
+    """Sends a header and a payload, with a timeout in seconds. Raises ForwardRefused or ForwardUnknown."""
+
+
+async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, probe: bytes = b"") -> list[str]:
+    """Send one request to all peers concurrently, and return "node: reason" for each that failed."""
+
+    async def send(node_id: str) -> str:
+        peer = peers[node_id]
+        name = f"{node_id} at {peer.api_address}" if peer.api_address else node_id
+        try:
+            response = await peer.send({KIND: kind, _SEAL_TYPE: seal_type}, probe, PEER_TIMEOUT_SECONDS)
+        except (ForwardRefused, ForwardUnknown):
+            response = Answer({}, b"")
+        if _RESULT not in response.header:
+            return f"{name}: unreachable, sealed or of an older version"
+        reason = response.payload[:_REASON_BYTES_MAX].decode(errors="replace")
+        return "" if response.header[_RESULT] == _OK else f"{name}: {reason}"
+
+    return [failure for failure in await asyncio.gather(*map(send, sorted(peers))) if failure]
+
+
+async def handle_peer_request(
+    request: Forwarded, custody: Custody, staged: StagedSeal, catch_up: Callable[[], Awaitable[object]]
+) -> Answer:
+    """Handle a request of `REQUEST_KINDS`. `catch_up` waits until this node has applied all acknowledged writes."""
+    try:
+        if request.header[KIND] == CHECK:
+            reason = await _check(request, custody, staged)
+        else:
+            await catch_up()
+            await staged.adopt_if_current()
+            reason = "" if await custody.is_wrapped_by(custody.seal) else "its seal does not unwrap the stored keys"
+    except (StorageError, RequestError) as error:
+        reason = str(error) or type(error).__name__
+    return Answer({_RESULT: "failed" if reason else _OK}, reason.encode())
+
+
+async def _check(request: Forwarded, custody: Custody, staged: StagedSeal) -> str:
+    """Return why this node could not restart under the new seal, or an empty string."""
+    seal = staged.seal or custody.seal  # a node that restarted with the new configuration has nothing staged
+    not_reloaded = "" if staged.seal else " (no new seal is staged there: change its configuration and reload it)"
+    if seal.kind != request.header.get(_SEAL_TYPE):
+        return f'its seal is "{seal.kind}"{not_reloaded}'
+    try:
+        await check_probe(seal, request.payload)
+    except StorageError as error:
+        return f"its seal does not unwrap what the new seal wrapped: {error}{not_reloaded}"
+    return ""

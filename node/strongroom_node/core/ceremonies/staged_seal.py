@@ -1,0 +1,89 @@
+"""The seal that a configuration reload has read, and that this node does not use yet.
+
+A node adopts its staged seal as soon as the stored keys are wrapped by that seal's current key: after a seal change,
+or at once if only the credentials or the address of the KMS changed. Adopting never writes to the store.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+import structlog
+
+from strongroom_node.core.background import Background
+from strongroom_node.core.ceremonies.custody import ROOT_KEY_PATH, Custody
+from strongroom_storage.seal.errors import SealError, SealUnavailable
+from strongroom_storage.seal.protocol import Seal
+
+POLL_INTERVAL_SECONDS: Final = 10.0
+"""For a node that missed the active node's notification. A poll calls the KMS only if there is something new to try."""
+
+log = structlog.get_logger(__name__)
+
+
+class StagedSeal:
+    """Holds at most one staged seal. `use` switches the node to a seal, and runs with the ceremony lock held."""
+
+    def __init__(self, custody: Custody, use: Callable[[Seal], Awaitable[None]]) -> None:
+        self.seal: Seal | None = None
+        self._custody = custody
+        self._use = use
+        self._foreign_record: bytes | None = None  # a stored root key that is known not to be under the staged seal
+        self._changed = asyncio.Event()
+
+    def replace(self, seal: Seal | None) -> None:
+        """Stage a seal in place of the previous one; None stages nothing."""
+        self.seal, self._foreign_record = seal, None
+        self._changed.set()
+
+    async def run(self) -> None:
+        """Keep the staged seal's credentials alive and try to adopt it, until cancelled."""
+        tasks = Background()
+        while True:
+            self._changed.clear()
+            if self.seal is not None:
+                tasks.start("staged seal", self.seal.run)
+                tasks.start("seal adoption", self._poll)
+            try:
+                await self._changed.wait()
+            finally:
+                await tasks.stop()
+
+    async def adopt_if_current(self) -> None:
+        """Adopt the staged seal if the stored keys are under it. Raises SealUnavailable or SealRefused."""
+        seal, custody = self.seal, self._custody
+        record = custody.barrier.get_plain(ROOT_KEY_PATH)
+        if seal is None or record in (None, self._foreign_record):
+            return
+        health = await seal.health()  # which also tells the seal its current key
+        if not health.is_healthy:
+            raise SealUnavailable(health.reason)
+        is_current = await custody.is_wrapped_by(seal)
+
+        async def decide() -> None:
+            if self.seal is not seal or custody.barrier.get_plain(ROOT_KEY_PATH) != record:
+                return
+            if is_current:
+                await self.adopt(seal)
+            else:
+                self._foreign_record = record
+
+        await custody.alone(decide)
+
+    async def adopt(self, seal: Seal) -> None:
+        """Switch to a seal that has wrapped the stored keys. Call with the ceremony lock held."""
+        if self.seal is seal:
+            self.replace(None)
+        await self._use(seal)
+        log.info("staged seal adopted", kind=seal.kind, seal=repr(seal))
+
+    async def _poll(self) -> None:
+        last_reason = ""
+        while True:
+            try:
+                await self.adopt_if_current()
+            except SealError as error:
+                if str(error) != last_reason:
+                    log.warning("staged seal is not healthy", seal=repr(self.seal), reason=str(error))
+                last_reason = str(error)
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)

@@ -1,0 +1,296 @@
+"""An unsealed node moves to a staged seal while the old KMS is gone, and a failed attempt changes nothing."""
+
+import pytest
+from support.fake_kms import FakeKMS
+from support.house import STATIC, House, forged_beside
+
+from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused
+from strongroom_node.core.ceremonies.custody import (
+    JOIN_KEY_PATH,
+    RECOVERY_KEY_PATH,
+    RECOVERY_VERIFIER_PATH,
+    ROOT_KEY_PATH,
+    SEAL_CONFIG_PATH,
+)
+from strongroom_node.core.ceremonies.recovery_verifier import build_verifier
+from strongroom_node.core.ceremonies.seal_peers import ADOPT, Peer, handle_peer_request
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.seals.registry import make_seal
+from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
+
+GONE = SealUnavailable("connection refused")
+NEW_SEALS = {
+    "static": lambda: make_seal("static", STATIC),
+    "same-kind": lambda: FakeKMS("another").seal(),
+    "shamir": make_seal,
+}
+
+
+@pytest.fixture
+def old_kms():
+    return FakeKMS()
+
+
+@pytest.fixture
+async def node(old_kms):
+    """Return an unsealed node with three recovery keys, a threshold of two, and an unreachable KMS."""
+    node = House(seal=old_kms.seal())
+    await node.store.start()
+    node.keys = (await node.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2}))["recovery_keys"]
+    await node.write(b"secret")
+    old_kms.failure = GONE
+    yield node
+    await node.keeper.stop()
+    await node.store.close()
+
+
+def read_records(node):
+    paths = (ROOT_KEY_PATH, RECOVERY_KEY_PATH, RECOVERY_VERIFIER_PATH, JOIN_KEY_PATH, SEAL_CONFIG_PATH)
+    return [node.store.barrier.get_plain(path) for path in paths]
+
+
+async def submit(node, *keys):
+    change = node.keeper.seal_change
+    nonce = change.status()["nonce"]
+    return [await change.update(bytes.fromhex(key), nonce) for key in keys][-1]
+
+
+async def change_seal(node, seal, keys=None, skip_nodes=()):
+    node.keeper.stage_seal(seal)
+    await node.keeper.seal_change.start(skip_nodes)
+    return await submit(node, *(keys or node.keys[:2]))
+
+
+async def restart(node, seal):
+    """Start a node with only `seal` over the same store, and return the secret that it reads."""
+    await node.keeper.stop()
+    restarted = House(seal=seal, store=node.store)
+    await restarted.keeper.start()
+    if not seal.stores_keys:
+        await restarted.unseal(*node.keys[1:])
+    secret = restarted.read()
+    await restarted.keeper.stop()
+    return secret
+
+
+@pytest.fixture
+async def standby(node, old_kms):
+    """Return a second keeper over the node's store. It does not receive the request kinds in `standby.drops`."""
+    standby = House(seal=old_kms.seal(), store=node.store)
+    standby.drops = set()
+
+    async def catch_up():
+        """Return at once: the store is shared."""
+
+    async def channel(header, payload, timeout_seconds):
+        if header["kind"] in standby.drops:
+            raise ForwardRefused("connection refused")
+        request = Forwarded("active", header, payload, timeout_seconds)
+        return await handle_peer_request(request, standby.keeper.custody, standby.keeper.staged, catch_up)
+
+    node.peers["standby"] = Peer("", channel)
+    yield standby
+    await standby.keeper.stop()
+
+
+@pytest.mark.parametrize("new_seal", NEW_SEALS.values(), ids=NEW_SEALS)
+async def test_all_nodes_move_to_the_new_seal_in_one_commit(node, standby, new_seal):
+    standby.keeper.stage_seal(new_seal())
+    index = node.store.applied_index
+    status, warnings = await change_seal(node, new_seal())
+    assert (status["complete"], status["progress"], warnings) == (True, 2, [])
+    assert node.store.applied_index == index + 1
+    for each in (node, standby):
+        seal_status = await each.status()
+        assert (seal_status["type"], seal_status["migration"], seal_status["t"]) == (new_seal().kind, False, 2)
+        assert each.keeper.staged.seal is None
+    assert await restart(node, new_seal()) == b"secret"
+
+
+async def test_a_shamir_cluster_moves_to_auto_unseal(opened):
+    await opened.write(b"secret")
+    await change_seal(opened, NEW_SEALS["static"](), opened.keys[:3])
+    assert await restart(opened, NEW_SEALS["static"]()) == b"secret"
+
+
+async def test_a_rekey_after_the_change_uses_the_new_seal(node):
+    await change_seal(node, NEW_SEALS["static"]())
+    nonce = (await node.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
+    responses = [await node.ask("PUT", "rekey/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
+    assert responses[-1]["complete"]
+    assert await restart(node, NEW_SEALS["static"]()) == b"secret"
+
+
+async def test_wrong_keys_change_nothing_and_never_reach_the_new_seal(node):
+    before, new_kms = read_records(node), FakeKMS("another")
+    node.keeper.stage_seal(new_kms.seal())
+    await node.keeper.seal_change.start()
+    calls = new_kms.asked
+    with pytest.raises(BadRequest, match="recovery key does not match"):
+        await submit(node, node.keys[0], forged_beside(node.keys[0]))
+    assert (read_records(node), new_kms.asked) == (before, calls)
+    assert (await submit(node, *node.keys[1:]))[0]["complete"]
+
+
+async def test_a_repeated_key_or_a_wrong_nonce_does_not_count(node):
+    await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
+    with pytest.raises(BadRequest, match="already been provided"):
+        await submit(node, node.keys[0])
+    with pytest.raises(BadRequest, match="incorrect nonce"):
+        await node.keeper.seal_change.update(bytes.fromhex(node.keys[1]), "other")
+    assert node.keeper.seal_change.status()["progress"] == 1
+
+
+async def test_a_reload_cancels_the_attempt(node):
+    status, _ = await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
+    node.keeper.stage_seal(NEW_SEALS["same-kind"]())
+    with pytest.raises(BadRequest, match="no seal change is in progress"):
+        await node.keeper.seal_change.update(bytes.fromhex(node.keys[1]), status["nonce"])
+
+
+async def test_a_change_needs_a_staged_seal_and_recovery_keys(static_house):
+    await static_house.ask("PUT", "init", {})
+    with pytest.raises(BadRequest, match="no new seal is staged"):
+        await static_house.keeper.seal_change.start()
+    with pytest.raises(BadRequest, match="without recovery keys"):
+        await change_seal(static_house, FakeKMS().seal(), ["00"])
+
+
+class InterruptedKMS(FakeKMS):
+    """Runs `interrupt` in place of one call, counted from 1."""
+
+    def __init__(self, call, interrupt):
+        super().__init__("another")
+        self.call, self.interrupt = call, interrupt
+
+    async def decrypt(self, wrapped):
+        self.call -= 1
+        if self.call == 0:
+            await self.interrupt()
+        return await super().decrypt(wrapped)
+
+
+@pytest.mark.parametrize("call", [1, 2, 3, 4, 5], ids=["probe", "root", "join", "recovery", "last-probe"])
+async def test_nothing_changes_if_the_new_seal_fails_a_round_trip(node, old_kms, call):
+    async def refuse():
+        raise SealRefused("decrypt is denied")
+
+    before = read_records(node)
+    with pytest.raises(Unavailable, match="nothing was changed: decrypt is denied"):
+        await change_seal(node, InterruptedKMS(call, refuse).seal())
+    assert read_records(node) == before
+    old_kms.failure = None
+    assert await restart(node, old_kms.seal()) == b"secret"
+
+
+async def test_a_root_key_that_is_replaced_meanwhile_is_not_overwritten(node):
+    before = read_records(node)
+    new_kms = InterruptedKMS(4, lambda: node.store.barrier.keyring.rekey(b"r" * 32))
+    with pytest.raises(Unavailable, match="replaced meanwhile"):
+        await change_seal(node, new_kms.seal())
+    assert read_records(node) == before
+
+
+@pytest.mark.parametrize(
+    ("staged", "reason"),
+    [
+        (None, 'standby: its seal is "fakekms" .no new seal is staged there'),
+        (make_seal("static", STATIC | {"current_key": "22" * 32}), "standby: its seal does not unwrap"),
+    ],
+)
+async def test_a_standby_that_could_not_restart_blocks_the_change(node, standby, staged, reason):
+    standby.keeper.stage_seal(NEW_SEALS["static"]())
+    await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
+    standby.keeper.stage_seal(staged)
+    before = read_records(node)
+    with pytest.raises(BadRequest, match=reason):
+        await submit(node, node.keys[1])
+    assert read_records(node) == before
+
+
+async def test_an_unreachable_standby_must_be_skipped_by_name(node, standby):
+    standby.drops = {"seal-check", ADOPT}
+    with pytest.raises(BadRequest, match="standby: unreachable"):
+        await change_seal(node, NEW_SEALS["static"]())
+    with pytest.raises(BadRequest, match="'typo' is not the id of a standby"):
+        await change_seal(node, NEW_SEALS["static"](), skip_nodes=["typo"])
+    _, (warning,) = await change_seal(node, NEW_SEALS["static"](), skip_nodes=["standby"])
+    assert "skipped: standby" in warning
+
+
+async def test_a_standby_that_misses_the_notification_is_named_and_adopts_later(node, standby):
+    standby.drops = {ADOPT}
+    standby.keeper.stage_seal(NEW_SEALS["static"]())
+    await standby.keeper.staged.adopt_if_current()
+    _, (warning,) = await change_seal(node, NEW_SEALS["static"]())
+    assert "have not confirmed" in warning
+    assert (await standby.status())["type"] == "fakekms"
+    await standby.keeper.staged.adopt_if_current()
+    assert (await standby.status())["type"] == "static"
+
+
+async def test_a_skipped_node_cannot_rekey_back_to_its_old_seal(node, standby, old_kms):
+    await change_seal(node, make_seal(), skip_nodes=["standby"])
+    old_kms.failure = None
+    nonce = (await standby.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
+    await standby.ask("PUT", "rekey/update", {"key": node.keys[0], "nonce": nonce})
+    with pytest.raises(BadRequest, match="configured with another seal"):
+        await standby.ask("PUT", "rekey/update", {"key": node.keys[1], "nonce": nonce})
+
+
+async def test_new_credentials_for_the_same_key_are_adopted_without_a_ceremony(node):
+    before, seal = read_records(node), FakeKMS().seal()
+    node.keeper.stage_seal(seal)
+    await node.keeper.staged.adopt_if_current()
+    assert node.keeper.custody.seal is seal
+    await node.keeper.watch.look()
+    assert (node.keeper.seal_unreachable_seconds, read_records(node)) == (0, before)
+
+
+async def test_a_reload_alone_never_rewraps_the_keys(opened_static):
+    rotated = {"current_key_id": "k2", "current_key": "22" * 32, "previous_key_id": "k1", "previous_key": "11" * 32}
+    opened_static.keeper.stage_seal(make_seal("static", rotated))
+    await opened_static.keeper.staged.adopt_if_current()
+    assert opened_static.keeper.custody.seal is opened_static.seal
+
+
+async def test_a_root_token_is_generated_without_the_kms(node):
+    nonce = (await node.ask("PUT", "generate-root/attempt", {}))["nonce"]
+    responses = [await node.ask("PUT", "generate-root/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
+    assert responses[-1]["encoded_token"]
+
+
+@pytest.mark.parametrize("event", ["upgrade", "kms-rotation", "root-rekey", "recovery-rekey"])
+async def test_the_verifier_stays_current(node, old_kms, event):
+    old_kms.failure = None
+    if event == "upgrade":
+        await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})
+        await node.keeper.tend()
+    elif event == "kms-rotation":
+        old_kms.rotate()
+        await node.keeper.watch.look()
+    else:
+        path = "rekey" if event == "root-rekey" else "rekey-recovery-key"
+        nonce = (await node.ask("PUT", f"{path}/init", {"secret_shares": 3, "secret_threshold": 2}))["nonce"]
+        responses = [await node.ask("PUT", f"{path}/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
+        node.keys = responses[-1]["keys"] or node.keys
+    old_kms.failure = GONE
+    assert (await change_seal(node, NEW_SEALS["static"]()))[0]["complete"]
+
+
+async def test_a_planted_verifier_is_not_trusted(node):
+    barrier, planted_key = node.store.barrier, b"p" * 32
+    planted = build_verifier(b"g" * 32, barrier.get_plain(RECOVERY_KEY_PATH), planted_key)
+    await barrier.put_plain({RECOVERY_VERIFIER_PATH: barrier.get_plain(RECOVERY_VERIFIER_PATH)[:32] + planted[32:]})
+    with pytest.raises(UnwrapFailed, match="does not match"):
+        await node.keeper.custody.authenticate_offline(planted_key)
+
+
+async def test_keys_that_an_older_version_has_retired_do_not_pass(node, old_kms):
+    old_kms.failure = None
+    custody = node.keeper.custody
+    records = await custody.wrap_recovery(custody.seal, b"n" * 32, custody.authority(), b"")
+    await node.store.barrier.put_plain({RECOVERY_KEY_PATH: records[RECOVERY_KEY_PATH]})
+    old_kms.failure = GONE
+    with pytest.raises(Unavailable, match="the seal cannot be reached"):
+        await change_seal(node, NEW_SEALS["static"]())
