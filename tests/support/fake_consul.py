@@ -2,7 +2,7 @@
 
 Source: developer.hashicorp.com/consul, API of `agent/service`, `agent/check`, `session` and `kv`: a check that is not renewed within its
 TTL is critical; a session ends at its TTL or later, up to twice that, and its keys cannot be taken for the lock delay; a write
-without `acquire` succeeds whoever holds the lock.
+without `acquire` succeeds whoever holds the lock. `tests/interop/test_consul.py` compares it with Consul 1.7.
 """
 
 import json
@@ -47,6 +47,7 @@ class Key:
     lock_index: int = 0
     free_from: float = 0.0
     index: int = 0
+    flags: int = 0
 
 
 @dataclass
@@ -92,7 +93,7 @@ class FakeConsul(FakeVault):
             check = self.checks[identity]
             check.status, check.output, check.renewed = asked.json["Status"], asked.json["Output"], self.now()
             return Answer()
-        return Answer(404, f'Unknown check ID "{identity}"'.encode())
+        return Answer(500, f'Unknown check ID "{identity}"'.encode())
 
     def _expire(self) -> None:
         for name, session in list(self.sessions.items()):
@@ -119,7 +120,7 @@ class FakeConsul(FakeVault):
         if verb == "create":
             ttl = seconds(asked.json["TTL"])
             if not TTL_SECONDS[0] <= ttl <= TTL_SECONDS[1]:
-                return Answer(400, b"Invalid Session TTL")
+                return Answer(500, b"Invalid Session TTL")
             name = str(uuid.uuid4())
             self.sessions[name] = Session(ttl, seconds(asked.json.get("LockDelay", "15s")), self.now())
             return Answer(200, json.dumps({"ID": name}).encode())
@@ -142,7 +143,7 @@ class FakeConsul(FakeVault):
             found = self.keys.get(name)
             if found is None:
                 return Answer(404, b"", {"X-Consul-Index": str(self.index)})
-            entry = {"Key": name, "LockIndex": found.lock_index, "ModifyIndex": found.index}
+            entry = {"Key": name, "LockIndex": found.lock_index, "ModifyIndex": found.index, "Flags": found.flags}
             entry |= {"Session": found.session} if found.session else {}
             return Answer(200, json.dumps([entry]).encode(), {"X-Consul-Index": str(found.index)})
         key = self.keys.setdefault(name, Key())
@@ -158,6 +159,6 @@ class FakeConsul(FakeVault):
             if key.session != released:
                 return Answer(200, b"false")
             key.session = ""
-        key.value = asked.body
+        key.value, key.flags = asked.body, int(given.get("flags", 0))
         self._touch(key)
         return Answer(200, b"true")

@@ -36,6 +36,8 @@ class FakeCluster(FakeVault):
         self.namespaces: dict[str, dict[str, str]] = {}
         self.knows_audiences = True
         self.shows_accounts = True
+        self.shows_namespaces = True
+        self.annotations: dict[str, str] = {}
 
     def token(
         self, namespace: str = "prod", name: str = "web", uid: str = "u-1", key: str = "cluster", **claims: Any
@@ -61,6 +63,8 @@ class FakeCluster(FakeVault):
         if asked.method == "GET" and "/serviceaccounts/" in asked.path:
             return self._account(asked.path)
         namespace = asked.path.removeprefix("/api/v1/namespaces/")
+        if namespace != asked.path and not self.shows_namespaces:
+            return _json(403, {"kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403})
         if asked.method == "GET" and namespace in self.namespaces:
             return _json(
                 200, {"kind": "Namespace", "metadata": {"name": namespace, "labels": self.namespaces[namespace]}}
@@ -74,7 +78,8 @@ class FakeCluster(FakeVault):
         *_, namespace, _, name = path.split("/")
         for known in self.accounts.values():
             if known["username"] == f"system:serviceaccount:{namespace}:{name}":
-                return _json(200, {"kind": "ServiceAccount", "metadata": {"name": name, "uid": known["uid"]}})
+                metadata = {"name": name, "uid": known["uid"], "annotations": self.annotations}
+                return _json(200, {"kind": "ServiceAccount", "metadata": metadata})
         return _json(404, {"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404})
 
     def _status(self, spec: dict[str, Any]) -> dict[str, Any]:

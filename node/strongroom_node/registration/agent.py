@@ -9,7 +9,6 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.sdk import web
-from strongroom_node.sdk.certificates import load_certificate_files
 
 ANSWER_SECONDS_MAX: Final = 5.0
 
@@ -24,11 +23,13 @@ class AgentFailed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Agent:
-    """The address of its API, and what it wants to see."""
+    """The address and credentials of its API. `token_file` is read for each request, so the token can be replaced."""
 
     base: str
     token: str = field(default="", repr=False)
     tls: ssl.SSLContext | None = None
+    token_file: str = ""
+    unix_socket: str = ""
 
     async def put(self, path: str, body: object = None) -> bytes:
         """The answer. Raises AgentFailed."""
@@ -39,38 +40,56 @@ class Agent:
         return await self._ask("GET", path, None, ANSWER_SECONDS_MAX + seconds)
 
     async def _ask(self, method: str, path: str, body: bytes | None, seconds: float) -> bytes:
-        headers = {"Content-Type": "application/json"} | ({"X-Consul-Token": self.token} if self.token else {})
+        token, address = self.token or self._read_token(), self.unix_socket or self.base
+        headers = {"Content-Type": "application/json"} | ({"X-Consul-Token": token} if token else {})
+        url = f"{self.base}/v1/{path}"
         try:
             answer = await web.ask(
-                method, f"{self.base}/v1/{path}", headers=headers, body=body, tls=self.tls, seconds=seconds
+                method, url, headers=headers, body=body, tls=self.tls, seconds=seconds, unix_socket=self.unix_socket
             )
         except web.WebFailed as error:
-            raise AgentFailed(f"{self.base} does not answer: {error}") from error
+            raise AgentFailed(f"{address} does not answer: {error}") from error
         if answer.status != 200:
             reason = answer.body[:200].decode(errors="replace").strip()
-            raise AgentFailed(f"{self.base} answers with status {answer.status}: {reason}", answer.status)
+            raise AgentFailed(f"{address} answers with status {answer.status}: {reason}", answer.status)
         return answer.body
+
+    def _read_token(self) -> str:
+        try:
+            return Path(self.token_file).read_text("ascii", "replace").strip() if self.token_file else ""
+        except OSError as error:
+            raise AgentFailed(f"cannot read CONSUL_HTTP_TOKEN_FILE {self.token_file}: {error.strerror}") from error
 
 
 def find_agent(settings: Mapping[str, Any], environ: Mapping[str, str]) -> Agent:
-    """The agent of a stanza; Consul's own variables count more than it. Raises ValueError."""
+    """Return the agent of a stanza. `CONSUL_HTTP_ADDR` and `CONSUL_HTTP_TOKEN` override it. Raises ValueError."""
     address = environ.get("CONSUL_HTTP_ADDR") or settings.get("address") or "127.0.0.1:8500"
+    token = environ.get("CONSUL_HTTP_TOKEN") or settings.get("token") or ""
+    token_file = environ.get("CONSUL_HTTP_TOKEN_FILE", "")
+    if address.startswith("unix://"):
+        if address == "unix://":
+            raise ValueError("address unix:// names no socket")
+        return Agent("http://localhost", token, None, token_file, address.removeprefix("unix://"))
     has_tls = environ.get("CONSUL_HTTP_SSL", "").lower() in {"1", "true"}
     scheme = "https" if has_tls else settings.get("scheme") or "http"
     base = web.base_address(address if "://" in address else f"{scheme}://{address}")
-    token = environ.get("CONSUL_HTTP_TOKEN") or settings.get("token") or ""
-    return Agent(base, token, _tls(settings) if base.startswith("https:") else None)
+    return Agent(base, token, _build_tls_context(settings, environ) if base.startswith("https:") else None, token_file)
 
 
-def _tls(settings: Mapping[str, Any]) -> ssl.SSLContext:
+def _build_tls_context(settings: Mapping[str, Any], environ: Mapping[str, str]) -> ssl.SSLContext:
     """Raises ValueError."""
-    authority, certificate = settings.get("tls_ca_file"), settings.get("tls_cert_file")
+    ca_file = settings.get("tls_ca_file") or environ.get("CONSUL_CACERT")
+    certificate = settings.get("tls_cert_file") or environ.get("CONSUL_CLIENT_CERT")
     try:
-        context = web.trusting(Path(authority).read_text(encoding="ascii", errors="ignore") if authority else "")
+        context = web.trusting(Path(ca_file).read_text(encoding="ascii", errors="ignore") if ca_file else "")
         if certificate:
-            load_certificate_files(context, certificate, settings.get("tls_key_file") or certificate)
+            context.load_cert_chain(
+                certificate, settings.get("tls_key_file") or environ.get("CONSUL_CLIENT_KEY") or None
+            )
     except OSError as error:
         raise ValueError(f"{error.filename or certificate}: {error.strerror}") from error
+    if settings.get("tls_min_version") == "tls13":
+        context.minimum_version = ssl.TLSVersion.TLSv1_3
     if settings.get("tls_skip_verify"):
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

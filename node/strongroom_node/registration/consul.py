@@ -60,7 +60,7 @@ def make(settings: Mapping[str, Any], place: Place, environ: Mapping[str, str]) 
     service = {
         "ID": f"{name}:{place.host}:{place.port}",
         "Name": name,
-        "Address": settings.get("service_address") or place.host,
+        "Address": settings.get("service_address", place.host),  # "" means the address of the Consul node
         "Port": place.port,
         "Meta": {**settings.get("service_meta", {}), "version": place.version},
     }

@@ -1,6 +1,6 @@
 """`service_registration "kubernetes"`: labels of this node's own pod, by which services select the active one.
 
-The pod's account needs `get` and `patch` on pods, which the chart gives. Source: RFC 6902, and the
+The pod's account needs `get` and `patch` on pods, which the chart gives. Source: RFC 7386, and the
 API's own description.
 """
 
@@ -47,16 +47,14 @@ class KubernetesRegistration:
         await self._patch({"vault-active": False, "vault-sealed": True})
 
     async def _patch(self, labels: Mapping[str, bool | str]) -> None:
-        changes = [
-            {"op": "add", "path": f"/metadata/labels/{name}", "value": str(value).lower()}
-            for name, value in labels.items()
-        ]
+        """Send a merge patch, which also works for a pod that has no labels yet."""
+        changes = {"metadata": {"labels": {name: str(value).lower() for name, value in labels.items()}}}
         try:
             token, ca = ((self._folder / name).read_text().strip() for name in ("token", "ca.crt"))
             tls = web.trusting(ca) if self._url.startswith("https:") else None
         except (OSError, ValueError) as error:
             raise PublishFailed(f"{self._folder} has no token and certificate of an account: {error}") from error
-        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json-patch+json"}
+        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/merge-patch+json"}
         try:
             answer = await web.ask("PATCH", self._url, headers=headers, body=msgspec.json.encode(changes), tls=tls)
         except web.WebFailed as error:

@@ -30,6 +30,9 @@ STOP_SECONDS_MAX: Final = 2.0
 STAND_BACK_SECONDS: Final = 3.0
 """For another node to take the lock that was given up."""
 
+LOCK_FLAGS: Final = 0x2DDCCBC058A50C18
+"""`LockFlagValue` of Consul's Go client. Vault never takes a key that has other flags, and each write sets them."""
+
 T = TypeVar("T")
 
 _log = structlog.get_logger("core.ha")
@@ -110,7 +113,9 @@ class ConsulLock:
         if not self._session:
             wanted = {"Name": "strongroom", "TTL": f"{self._seconds:g}s", "LockDelay": "1ms", "Behavior": "release"}
             self._session = _read(await self._agent.put("session/create", wanted), _Session).id
-        taken = await self._agent.put(f"{self._key}?acquire={self._session}", {"holder": self._holder})
+        taken = await self._agent.put(
+            f"{self._key}?acquire={self._session}&flags={LOCK_FLAGS}", {"holder": self._holder}
+        )
         if taken.strip() == b"true":
             await self._hold()
         else:
@@ -138,7 +143,7 @@ class ConsulLock:
                 await self._renew()
                 renewed = clock()
         self.is_held = False
-        await self._agent.put(f"{self._key}?release={self._session}")
+        await self._agent.put(f"{self._key}?release={self._session}&flags={LOCK_FLAGS}")
         _log.info("lock in consul given up")
         await asyncio.sleep(STAND_BACK_SECONDS)
 

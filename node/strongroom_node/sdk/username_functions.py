@@ -5,11 +5,13 @@ Lengths are in bytes, as in Go and as the limits of other systems are; no charac
 
 import base64
 import hashlib
+import operator
 import re
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Final
+from itertools import pairwise
+from typing import Any, Final
 from uuid import UUID
 
 from strongroom_node.sdk.globs import matches_any
@@ -113,7 +115,7 @@ def _printf(_given: Given, arguments: Sequence[Value]) -> str:
         if not verb[2] or not left or (is_number and type(left[0]) is not int):
             raise TemplateInvalid("printf of the username template takes %s, %v, %d and a value for each")
         value = left.pop(0)
-        text = str(value).lower() if isinstance(value, bool) else value
+        text = value if is_number else format_value(value)
         return f"%{verb[1]}{'d' if is_number else 's'}" % text
 
     if not arguments or not isinstance(arguments[0], str):
@@ -133,6 +135,39 @@ def _compared(name: str, decide: Callable[[Value, Sequence[Value]], bool]) -> Fu
     return call
 
 
+def _ordered(name: str, compare: Callable[[Any, Any], bool]) -> Function:
+    def call(_given: Given, arguments: Sequence[Value]) -> bool:
+        if tuple(map(type, arguments)) not in {(str, str), (int, int)}:
+            raise TemplateInvalid(f"{name} of the username template compares two texts or two numbers")
+        return compare(*arguments)
+
+    return call
+
+
+def format_value(value: Value) -> str:
+    """Format a value as Go prints it."""
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def _print(_given: Given, arguments: Sequence[Value]) -> Value:
+    """Concatenate like Go's `fmt.Sprint`, which puts a space only between two values that are not strings."""
+    parts = [
+        ("" if isinstance(before, str) or isinstance(value, str) else " ") + format_value(value)
+        for before, value in pairwise(("", *arguments))
+    ]
+    return _bounded("".join(parts))
+
+
+def _slice(_given: Given, arguments: Sequence[Value]) -> str:
+    match arguments:
+        case [str(text), *indexes] if len(indexes) <= 2 and all(type(index) is int for index in indexes):
+            raw = text.encode()
+            start, end = map(int, (*indexes, *(0, len(raw))[len(indexes) :]))
+            if 0 <= start <= end <= len(raw):
+                return raw[start:end].decode(errors="ignore")
+    raise TemplateInvalid("slice of the username template takes a text and up to two indexes within it")
+
+
 def _not(_given: Given, arguments: Sequence[Value]) -> bool:
     if len(arguments) != 1:
         raise TemplateInvalid("not of the username template takes one value")
@@ -143,8 +178,9 @@ FUNCTIONS: Final[dict[str, Function]] = {
     "printf": _printf,
     "eq": _compared("eq", lambda first, others: first in others),
     "ne": _compared("ne", lambda first, others: first != others[0]),
-    "and": lambda _given, values: next((value for value in values if not value), values[-1] if values else False),
-    "or": lambda _given, values: next((value for value in values if value), values[-1] if values else False),
+    **{name: _ordered(name, getattr(operator, name)) for name in ("lt", "le", "gt", "ge")},
+    "print": _print,
+    "slice": _slice,
     "not": _not,
     "len": _typed("len", lambda text: len(text.encode()), str),
     "random": _typed("random", _random, int, gets_given=True),

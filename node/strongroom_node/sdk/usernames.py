@@ -3,8 +3,8 @@
     template = UsernameTemplate('{{ printf "v-%s-%s" (.RoleName | truncate 8) (random 20) }}', {"RoleName"})
     name = template.fill({"RoleName": "readonly"}, engine.system.now())
 
-There are text, `{{ if }}` with `else`, fields, pipes, and the functions below. What is wrong with a template is found
-when it is made, but for what depends on values: so fill a new one once before it is stored.
+It supports text, fields, variables, pipes, `if` and `with` with `else`, and the functions of `username_functions`.
+Parsing finds every error except those that depend on values, so fill a new template once before it is stored.
 
 Source: https://pkg.go.dev/text/template, https://developer.hashicorp.com/vault/docs/concepts/username-templating
 """
@@ -12,11 +12,12 @@ Source: https://pkg.go.dev/text/template, https://developer.hashicorp.com/vault/
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import count
 from typing import Final
 
 import msgspec
 
-from strongroom_node.sdk.username_functions import FUNCTIONS, Given, TemplateInvalid, Value
+from strongroom_node.sdk.username_functions import FUNCTIONS, Given, TemplateInvalid, Value, format_value
 from strongroom_storage.crypto.entropy import random_base62
 
 __all__ = ["TemplateInvalid", "UsernameTemplate"]
@@ -26,7 +27,13 @@ STEPS_MAX: Final = 100
 """Actions, pipes and parentheses of one template. Those in use have fewer than 20."""
 
 _ACTION: Final = re.compile(r'\{\{((?>(?:"(?:\\.|[^"\\])*"|`[^`]*`|[^"`}]|\}(?!\}))*))\}\}')
-_TOKEN: Final = re.compile(r'\s*("(?>(?:\\.|[^"\\])*)"|`[^`]*`|-?\d{1,9}(?!\w)|\.?[A-Za-z_]\w*|[()|])')
+_TOKEN: Final = re.compile(
+    r'\s*("(?>(?:\\.|[^"\\])*)"|`[^`]*`|-?\d{1,9}(?!\w)|(?:\$?\.)?[A-Za-z_]\w*|\$\w+|:?=|[.()|])'
+)
+_VARIABLE: Final = re.compile(r"\$\w+")
+_DOT: Final = "."
+_FUNCTION_NAMES: Final = frozenset({*FUNCTIONS, "and", "or"})
+"""`and` and `or` evaluate their arguments lazily, so they are part of the evaluator."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +54,20 @@ class _If:
     otherwise: "tuple[_Node, ...]"
 
 
-_Node = Value | _Field | _Call | _If
+@dataclass(frozen=True, slots=True)
+class _Variable:
+    """One declaration of a `$name`, or the dot inside one `with`. Names are resolved while parsing."""
+
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Assignment:
+    variable: _Variable
+    value: "_Node"
+
+
+_Node = Value | _Field | _Call | _If | _Variable | _Assignment
 
 
 class UsernameTemplate:
@@ -61,29 +81,45 @@ class UsernameTemplate:
 
     def fill(self, values: Mapping[str, str], now: float, random: Callable[[int], str] = random_base62) -> str:
         """The name for these values of the fields. Raises TemplateInvalid for what a function does not take."""
-        return "".join(_texts(self._nodes, _Values(values, Given(now, random))))
+        return "".join(_texts(self._nodes, _Values(values, Given(now, random), {})))
 
 
 @dataclass(frozen=True, slots=True)
 class _Values:
     fields: Mapping[str, str]
     given: Given
+    variables: dict[_Variable, Value]
 
-    def of(self, node: _Node) -> Value:
+    def evaluate(self, node: _Node) -> Value:
         match node:
             case _Field(name):
                 return self.fields[name]
+            case _Variable():
+                return self.variables[node]
+            case _Assignment(variable, value):
+                self.variables[variable] = self.evaluate(value)
+                return self.variables[variable]
             case _Call(name, arguments):
-                return FUNCTIONS[name](self.given, [self.of(argument) for argument in arguments])
+                return self._call(name, arguments)
             case _If():
-                return "".join(_texts(node.then if self.of(node.condition) else node.otherwise, self))
+                return "".join(_texts(node.then if self.evaluate(node.condition) else node.otherwise, self))
         return node
+
+    def _call(self, name: str, arguments: tuple[_Node, ...]) -> Value:
+        if name in FUNCTIONS:
+            return FUNCTIONS[name](self.given, [self.evaluate(argument) for argument in arguments])
+        value: Value = False
+        for argument in arguments:
+            if bool(value := self.evaluate(argument)) == (name == "or"):
+                break
+        return value
 
 
 def _texts(nodes: tuple[_Node, ...], values: _Values) -> Iterator[str]:
     for node in nodes:
-        value = values.of(node)
-        yield str(value).lower() if isinstance(value, bool) else str(value)
+        value = values.evaluate(node)
+        if not isinstance(node, _Assignment):
+            yield format_value(value)
 
 
 class _Reader:
@@ -93,6 +129,8 @@ class _Reader:
         self._fields = fields
         self._pieces = _pieces(text)
         self._tokens: list[str] = []
+        self._scope: dict[str, _Variable] = {}
+        self._numbers = count()
 
     def read(self) -> tuple[_Node, ...]:
         nodes, end = self._block()
@@ -111,31 +149,51 @@ class _Reader:
             elif word in {"else", "end"}:
                 self._tokens.pop()
                 return tuple(nodes), word
-            elif word == "if":
-                self._tokens.pop()
-                nodes.append(self._if())
+            elif word in {"if", "with"}:
+                nodes.append(self._parse_branches())
             else:
-                nodes.append(self._whole())
+                nodes.append(self._parse_action())
         return tuple(nodes), ""
 
-    def _if(self) -> _If:
-        condition = self._whole()
+    def _parse_branches(self) -> _If:
+        """Parse an `if` or a `with` up to its `end`. A `with` is an `if` that binds the dot in its first branch."""
+        keyword, outer_scope = self._tokens.pop(), dict(self._scope)
+        condition = self._parse_action()
+        condition_scope = dict(self._scope)
+        if keyword == "with":
+            condition = _Assignment(self._declare(_DOT), condition)
         then, end = self._block()
+        self._scope = condition_scope
         otherwise: tuple[_Node, ...] = ()
-        if end == "else" and self._tokens[-1:] == ["if"]:
-            self._tokens.pop()
-            return _If(condition, then, (self._if(),))  # the `end` of the inner one ends both
-        if end == "else" and not self._tokens:
+        if end == "else" and self._tokens[-1:] == [keyword]:
+            otherwise, end = (self._parse_branches(),), "end"  # the `end` of the inner one ends both
+        elif end == "else" and not self._tokens:
             otherwise, end = self._block()
         if end != "end" or self._tokens:
-            raise TemplateInvalid("an {{ if }} of the username template has no {{ end }}")
+            raise TemplateInvalid(f"{{{{ {keyword} }}}} in the username template has no {{{{ end }}}}")
+        self._scope = outer_scope
         return _If(condition, then, otherwise)
 
-    def _whole(self) -> _Node:
+    def _parse_action(self) -> _Node:
+        """Parse the rest of an action: a pipeline, which may declare or assign a variable."""
+        name = operator = ""
+        if len(self._tokens) > 1 and self._tokens[-2] in {":=", "="} and _VARIABLE.fullmatch(self._tokens[-1]):
+            name, operator = self._tokens.pop(), self._tokens.pop()
         node = self._pipeline()
         if self._tokens:
             raise self._unexpected()
-        return node
+        if not operator:
+            return node
+        return _Assignment(self._declare(name) if operator == ":=" else self._resolve(name), node)
+
+    def _declare(self, name: str) -> _Variable:
+        self._scope[name] = _Variable(next(self._numbers))
+        return self._scope[name]
+
+    def _resolve(self, name: str) -> _Variable:
+        if name not in self._scope:
+            raise TemplateInvalid(f"{name} is not defined at this place in the username template")
+        return self._scope[name]
 
     def _pipeline(self) -> _Node:
         """Commands with `|` between them: each but the first gets the value before it as its last argument."""
@@ -147,7 +205,7 @@ class _Reader:
 
     def _command(self, before: tuple[_Node, ...]) -> _Node:
         name = self._tokens[-1] if self._tokens else ""
-        if name not in FUNCTIONS:
+        if name not in _FUNCTION_NAMES:
             if before:
                 raise self._unexpected()
             return self._operand()
@@ -166,20 +224,25 @@ class _Reader:
             node = self._pipeline()
             if self._tokens[-1:] != [")"]:
                 raise self._unexpected()
-        elif token in FUNCTIONS:
+        elif token in _FUNCTION_NAMES:
             node = _Call(token, ())
         else:
             node = self._value(token)
         self._tokens.pop()
         return node
 
-    def _value(self, token: str) -> Value | _Field:
+    def _value(self, token: str) -> Value | _Field | _Variable:
         if token[0] == "`":
             return token[1:-1]
-        if token[0] == ".":
-            if token[1:] not in self._fields:
+        if token == _DOT or _VARIABLE.fullmatch(token):
+            return self._resolve(token)
+        if token[0] in ".$":
+            name = token.lstrip("$.")
+            if name not in self._fields:
                 raise TemplateInvalid(f"the username template has no field {token}; it has {_listed(self._fields)}")
-            return _Field(token[1:])
+            if token[0] == "." and _DOT in self._scope:
+                raise TemplateInvalid(f"inside {{{{ with }}}} of the username template, write ${token}")
+            return _Field(name)
         if token in {"true", "false"}:
             return token == "true"
         try:
@@ -190,7 +253,7 @@ class _Reader:
     def _unexpected(self) -> TemplateInvalid:
         if not self._tokens:
             return TemplateInvalid("something is missing in an action of the username template")
-        known = ", ".join(sorted(FUNCTIONS))
+        known = ", ".join(sorted(_FUNCTION_NAMES))
         return TemplateInvalid(f"unexpected {self._tokens[-1]} in the username template; its functions are {known}")
 
 

@@ -62,11 +62,13 @@ async def ask(
     server_name: str | None = None,
     seconds: float = ANSWER_SECONDS_MAX,
     bytes_max: int = ANSWER_BYTES_MAX,
+    unix_socket: str = "",
 ) -> WebAnswer:
     """Send one request over a connection of its own, through the environment's proxy. Redirects are not followed.
 
     `named_by` is for a URL that was read from a document: the document's own address. Such a URL must have the same
     origin, or be `https` and public, so that nobody outside can send requests to this network through this node.
+    With `unix_socket`, the request goes to that socket instead of the URL's host.
 
     Raises WebFailed if there is no answer, or if it takes too long or is too large.
     """
@@ -80,7 +82,16 @@ async def ask(
         from strongroom_node.sdk import web_client  # noqa: PLC0415  -- loaded by now
 
         return await web_client.exchange(
-            method, url, named_by, sent, body, tls, server_name=server_name, seconds=seconds, bytes_max=bytes_max
+            method,
+            url,
+            named_by,
+            sent,
+            body,
+            tls,
+            server_name=server_name,
+            seconds=seconds,
+            bytes_max=bytes_max,
+            unix_socket=unix_socket,
         )
     finally:
         _asking[server] -= 1

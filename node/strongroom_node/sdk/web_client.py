@@ -66,14 +66,15 @@ async def exchange(
     server_name: str | None,
     seconds: float,
     bytes_max: int,
+    unix_socket: str = "",
 ) -> WebAnswer:
     """One request and its answer; see `web.ask`. Raises WebFailed."""
     try:
-        proxy = proxy_for(url, getproxies_environment())
+        proxy = None if unix_socket else proxy_for(url, getproxies_environment())
         async with (
             asyncio.timeout(seconds),
             aiohttp.ClientSession(
-                connector=await _connector(url, named_by, proxy),
+                connector=aiohttp.UnixConnector(unix_socket) if unix_socket else await _connector(url, named_by, proxy),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 auto_decompress=False,
             ) as session,

@@ -5,7 +5,6 @@ from urllib.parse import urlsplit
 
 import structlog
 
-from strongroom_node.config.addresses import API_PORT
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.core import Core
 from strongroom_node.core.founding import PRODUCT_VERSION
@@ -46,4 +45,4 @@ def _place(api_addr: str) -> Place:
     parts = urlsplit(api_addr)
     if not parts.hostname:
         raise ValueError("it publishes api_addr, which is not set")
-    return Place(parts.hostname, parts.port or API_PORT, PRODUCT_VERSION)
+    return Place(parts.hostname, parts.port or (80 if parts.scheme == "http" else 443), PRODUCT_VERSION)

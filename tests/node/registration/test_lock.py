@@ -60,6 +60,17 @@ async def test_one_at_a_time_and_the_next_one_at_once(consul):
     assert consul.sessions == {}
 
 
+async def test_the_key_always_has_the_flags_that_vault_requires(consul):
+    one = Contender(consul, "one")
+    one.lock.start()
+    await until(lambda: one.leads)
+    assert consul.keys[KEY].flags == 3304740253564472344
+    one.leads = one.can_lead = False
+    await until(lambda: not consul.keys[KEY].session)
+    assert consul.keys[KEY].flags == 3304740253564472344
+    await one.lock.stop()
+
+
 async def test_who_cannot_lead_lets_another_one_try(consul, monkeypatch):
     monkeypatch.setattr(lock, "LEAD_SECONDS_MAX", 0.05)
     cut_off, well = Contender(consul, "cut off"), Contender(consul, "well")

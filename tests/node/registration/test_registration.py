@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+from socketserver import ThreadingUnixStreamServer
 
 import pytest
 from structlog.testing import capture_logs
@@ -13,6 +14,7 @@ from strongroom_node.registration import kubernetes, publishing
 from strongroom_node.registration.agent import find_agent
 from strongroom_node.registration.publishing import Publishing
 from strongroom_node.registration.registry import Place, PublishFailed, State, make_registration
+from strongroom_node.server import registrations
 
 PLACE = Place("one.example.com", 8200, "1.2.3+x y")
 ACTIVE = State(is_active=True, is_sealed=False, is_initialized=True)
@@ -67,7 +69,7 @@ async def test_an_agent_that_forgot_the_service_gets_it_again(consul):
     await made.publish(ACTIVE)
     consul.services.clear()
     consul.checks.clear()
-    with pytest.raises(PublishFailed, match="status 404"):
+    with pytest.raises(PublishFailed, match="status 500"):
         await made.publish(ACTIVE)
     await made.publish(ACTIVE)
     assert ID in consul.services
@@ -82,8 +84,35 @@ async def test_consul_s_own_variables_count_and_no_token_is_shown(consul):
     assert "wrong-token" not in repr(find_agent({}, environ))
 
 
+async def test_a_unix_socket_and_a_token_file_that_is_replaced(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # the path of a socket has at most 107 bytes
+    fake, token_file = FakeConsul(token="first"), tmp_path / "token"
+    environ = {"CONSUL_HTTP_TOKEN_FILE": str(token_file)}
+    registration = make_registration("consul", {"address": "unix://consul.sock"}, PLACE, environ)
+    with running_fake(ThreadingUnixStreamServer, fake, server_address="consul.sock"):
+        with pytest.raises(PublishFailed, match="cannot read CONSUL_HTTP_TOKEN_FILE"):
+            await registration.publish(ACTIVE)
+        for token, state, tag in (("first", ACTIVE, "active"), ("second", STANDBY, "standby")):
+            fake.token = token
+            token_file.write_text(f"{token}\n")
+            await registration.publish(state)
+            assert tag in fake.services[ID]["Tags"]
+    with pytest.raises(PublishFailed, match=r"consul\.sock does not answer: cannot connect"):
+        await registration.publish(ACTIVE)
+
+
+async def test_an_empty_service_address_leaves_the_address_to_consul(consul):
+    await registered(consul, service_address="").publish(ACTIVE)
+    assert consul.services[ID]["Address"] == ""
+
+
+@pytest.mark.parametrize(("api_addr", "port"), [("https://name", 443), ("http://name", 80), ("https://name:82", 82)])
+def test_the_registered_port_is_the_one_that_clients_connect_to(api_addr, port):
+    assert registrations._place(api_addr).port == port
+
+
 class Pods(FakeVault):
-    """Applies JSON patches to one pod's labels, as RFC 6902 says for `add`."""
+    """Applies merge patches to one pod's labels."""
 
     def __init__(self):
         super().__init__()
@@ -94,12 +123,11 @@ class Pods(FakeVault):
             return Answer(403, b"{}")
         if asked.method != "PATCH" or asked.path != "/api/v1/namespaces/prod/pods/vault-0":
             return Answer(404, b"{}")
-        if asked.headers["Content-Type"] != "application/json-patch+json":
+        if asked.headers["Content-Type"] != "application/merge-patch+json":
             return Answer(415, b"{}")
-        for change in asked.json:
-            assert change["op"] == "add"
-            assert re.fullmatch(r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?", change["value"])
-            self.labels[change["path"].removeprefix("/metadata/labels/")] = change["value"]
+        for name, value in asked.json["metadata"]["labels"].items():
+            assert re.fullmatch(r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?", value)
+            self.labels[name] = value
         return Answer(200, json.dumps({"metadata": {"labels": self.labels}}).encode())
 
 

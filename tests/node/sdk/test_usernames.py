@@ -43,6 +43,14 @@ def fill(text, **values):
          "2026-01-03T03:04:05Z Sat Jan AM 1767409445250"),
         ('{{ if glob "read*" .RoleName }}yes{{ end }}{{ glob "x" "y" }}', "yesfalse"),
         ('{{ printf "%5s|%-4v|%.2s|%03d|%%" "a" true "abc" 7 }}', "    a|true|ab|007|%"),
+        ("{{ $r := .RoleName }}{{ $r }}_{{ random 8 }}", "readonly_rrrrrrrr"),
+        ('{{ $n:="a" }}{{ if .Type }}{{ $n = "b" }}{{ $n := "c" }}{{ $n }}{{ end }}{{ $n }}', "cb"),
+        ("{{ with .DisplayName }}{{ . }}-{{ . | truncate 2 }}-{{ $.Type }}{{ end }}{{ .Type }}", "token-ann-to-STSSTS"),
+        ('{{ with "" }}a{{ else with $t := .Type }}{{ $t }}{{ with 7 }}{{ . }}{{ end }}{{ . }}{{ end }}', "STS7STS"),
+        ("{{ if gt (len .RoleName) 8 }}long{{ else if ge (len .RoleName) 8 }}eight{{ end }}", "eight"),
+        ('{{ lt 2 10 }} {{ lt "2" "10" }} {{ le 2 2 }}', "true false true"),
+        ('{{ print "a" 1 2 true "b" }}|{{ slice .RoleName 4 }}|{{ slice .RoleName 0 4 }}', "a1 2 trueb|only|read"),
+        ("{{ or (and (gt (len .Type) 5) (slice .Type 0 5)) .Type }}", "STS"),
     ],
 )  # fmt: skip
 def test_filled(text, name):
@@ -68,6 +76,13 @@ def test_random_parts():
         ("{{ if .RoleName }}x{{ else }}y{{ else }}z{{ end }}", "no {{ end }}"),
         ("x{{ end }}", "unexpected {{ end }}"),
         ("{{ }}", "is empty"),
+        ("{{ $r = 1 }}", r"\$r is not defined"),
+        ("{{ $r := $r }}", r"\$r is not defined"),
+        ("{{ if false }}{{ $r := 1 }}{{ else }}{{ $r }}{{ end }}", r"\$r is not defined"),
+        ("{{ with 1 }}{{ $r := 1 }}{{ end }}{{ $r }}", r"\$r is not defined"),
+        ("{{ with .Type }}{{ .RoleName }}{{ end }}", r"write \$\.RoleName"),
+        ('{{ gt 1 "a" }}', "two texts or two numbers"),
+        ("{{ slice .Type 0 4 }}", "indexes within it"),
         ("{{ (random 5 }}", "something is missing"),
         ("{{ random 5 | }}", "something is missing"),
         ("{{ random }}", "random of the username template takes a number"),
@@ -88,7 +103,7 @@ def test_refused(text, reason):
 
 
 WORDS = ["{{", "}}", "{{-", "-}}", " ", "if", "else", "end", "eq", "printf", "truncate", "random", ".Type", '"%s"', "`",
-         "(", ")", "|", "7", "/*", "*/", '"', "\\", "x", "len", "and"]  # fmt: skip
+         "(", ")", "|", "7", "/*", "*/", '"', "\\", "x", "len", "and", "with", "$a", ":=", "=", ".", "gt", "slice"]  # fmt: skip
 
 
 @given(st.lists(st.sampled_from(WORDS), max_size=30).map("".join))

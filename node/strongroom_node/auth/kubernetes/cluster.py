@@ -17,6 +17,8 @@ from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
 T = TypeVar("T")
 POD_FOLDER: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 """Where Kubernetes keeps a pod's own token, new before the old one ends, and the certificates of its API."""
+_CALLER: Final = "the token that logs in"
+_ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
 trusting = lru_cache(maxsize=32)(web.trusting)
 """Reading the system's certificates takes some 20 ms."""
@@ -24,20 +26,25 @@ trusting = lru_cache(maxsize=32)(web.trusting)
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The API at `base`. `is_caller` tells that `bearer` is the token that logs in, for want of another."""
+    """The API at `base`. `bearer_source` says whose token `bearer` is, for error messages."""
 
     base: str
     bearer: str = field(repr=False)
-    is_caller: bool
+    bearer_source: str
     tls: ssl.SSLContext | None
 
-    async def ask(self, method: str, path: str, body: bytes | None = None) -> bytes:
-        """The body of a successful answer. Raises UpstreamFailed, or PermissionDenied if the caller may not ask."""
+    async def call(self, method: str, path: str, permission: str, body: bytes | None = None) -> bytes:
+        """Return the body of a successful response. `permission` is the RBAC verb and resource that the call needs.
+
+        Raises UpstreamFailed, or PermissionDenied if the API rejects the caller's own token.
+        """
         answer = await self.send(method, path, body)
-        if answer.status in {401, 403}:
-            if self.is_caller:
-                raise PermissionDenied
-            raise UpstreamFailed("the Kubernetes API refuses the token that this method asks with (token_reviewer_jwt)")
+        is_caller = self.bearer_source == _CALLER
+        if answer.status == 401:
+            raise PermissionDenied if is_caller else UpstreamFailed(f"the Kubernetes API rejects {self.bearer_source}")
+        if answer.status == 403:
+            message = f"the Kubernetes API denies {permission} to {self.bearer_source}"
+            raise PermissionDenied(message) if is_caller else UpstreamFailed(message)
         if answer.status not in {200, 201}:
             raise UpstreamFailed(f"the Kubernetes API answers with status {answer.status}")
         return answer.body
@@ -65,7 +72,8 @@ def connect(config: Config, caller: str) -> Cluster:
             tls = trusting(ca_cert)
         except ValueError as error:
             raise UpstreamFailed("kubernetes_ca_cert holds no certificate") from error
-    return Cluster(base, bearer or caller, not bearer, tls)
+    source = "token_reviewer_jwt" if config.reviewer.strip() else "the service account of this node's pod"
+    return Cluster(base, bearer or caller, source if bearer else _CALLER, tls)
 
 
 def _of_pod(name: str) -> str:
@@ -101,7 +109,8 @@ async def review(cluster: Cluster, token: str, account: Account, audience: str) 
         "kind": "TokenReview",
         "spec": {"token": token, "audiences": audiences},
     }
-    body = await cluster.ask("POST", "/apis/authentication.k8s.io/v1/tokenreviews", msgspec.json.encode(asked))
+    path, permission = "/apis/authentication.k8s.io/v1/tokenreviews", "`create` on tokenreviews"
+    body = await cluster.call("POST", path, permission, msgspec.json.encode(asked))
     status = _decoded(body, _Review).status
     expected = _User(f"system:serviceaccount:{account.namespace}:{account.name}", account.uid)
     if not status.authenticated or status.user != expected:
@@ -112,6 +121,7 @@ async def review(cluster: Cluster, token: str, account: Account, audience: str) 
 
 class _Metadata(msgspec.Struct):
     labels: dict[str, str] = {}
+    annotations: dict[str, str] = {}
     uid: str = ""
 
 
@@ -121,7 +131,18 @@ class _Described(msgspec.Struct):
 
 async def namespace_labels(cluster: Cluster, namespace: str) -> dict[str, str]:
     """The labels of a namespace, whose name was checked."""
-    return _decoded(await cluster.ask("GET", f"/api/v1/namespaces/{namespace}"), _Described).metadata.labels
+    body = await cluster.call("GET", f"/api/v1/namespaces/{namespace}", "`get` on namespaces")
+    return _decoded(body, _Described).metadata.labels
+
+
+async def fetch_alias_metadata(cluster: Cluster, account: Account) -> dict[str, str]:
+    """Return the account's annotations that are meant for its alias, without their prefix."""
+    path = f"/api/v1/namespaces/{account.namespace}/serviceaccounts/{account.name}"
+    metadata = _decoded(await cluster.call("GET", path, "`get` on serviceaccounts"), _Described).metadata
+    if metadata.uid != account.uid:  # recreated under the same name, while the API still accepts the old token
+        raise PermissionDenied
+    annotations = metadata.annotations.items()
+    return {key.removeprefix(_ALIAS_PREFIX): value for key, value in annotations if key.startswith(_ALIAS_PREFIX)}
 
 
 async def has_account(cluster: Cluster, namespace: str, name: str, uid: str) -> bool | None:

@@ -23,6 +23,7 @@ def _describe(config: Config) -> dict[str, Any]:
         "disable_iss_validation": not config.checks_issuer,
         "disable_local_ca_jwt": not config.is_local_allowed,
         "token_reviewer_jwt_set": bool(config.reviewer),
+        "use_annotations_as_alias_metadata": config.uses_annotations,
     }
 
 
@@ -47,6 +48,7 @@ def _wanted(_before: Config | None, request: Request) -> Config:
         issuer=request.get("issuer", ""),
         checks_issuer=not request.get("disable_iss_validation", True),
         is_local_allowed=not request.get("disable_local_ca_jwt", False),
+        uses_annotations=request.get("use_annotations_as_alias_metadata", False),
     )
 
 
@@ -72,6 +74,9 @@ PATHS = CONFIG.paths(
         "issuer": Text("Issuer that tokens must have.", deprecated=True),
         "disable_iss_validation": Bool("Take tokens of any issuer.", default=True, deprecated=True),
         "disable_local_ca_jwt": Bool("Never use the token and certificates of the pod this node runs in."),
+        "use_annotations_as_alias_metadata": Bool(
+            "Copy a service account's vault.hashicorp.com/alias-metadata-* annotations to its alias."
+        ),
     },
     describe=_describe,
     decide=_wanted,

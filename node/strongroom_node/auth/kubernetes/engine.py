@@ -22,6 +22,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     issuer: str = ""
     checks_issuer: bool = False
     is_local_allowed: bool = True
+    uses_annotations: bool = False
 
     def __repr__(self) -> str:
         """Without the reviewer's token."""

@@ -1,10 +1,23 @@
 """Logging in, and renewing what a login gave."""
 
+import asyncio
+from collections.abc import Mapping
+from typing import Final
+
+import structlog
+
 from strongroom_node.auth.kubernetes.account import Account, read_account, read_again
-from strongroom_node.auth.kubernetes.cluster import Cluster, connect, has_account, namespace_labels, review
+from strongroom_node.auth.kubernetes.cluster import (
+    Cluster,
+    connect,
+    fetch_alias_metadata,
+    has_account,
+    namespace_labels,
+    review,
+)
 from strongroom_node.auth.kubernetes.engine import CONFIG, NAME, ROLES, KubernetesEngine, Role
 from strongroom_node.auth.kubernetes.selector import parse_selector
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.globs import matches_any
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged
@@ -12,7 +25,10 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
+RENEWAL_CHECK_TIMEOUT_SECONDS: Final = 3.0
+"""A renewal succeeds without the API server, so it does not wait long for one that is unreachable."""
 _TOKEN = "jwt"
+_log = structlog.get_logger("kubernetes")
 
 
 async def login(engine: KubernetesEngine, request: Request) -> Response | None:
@@ -31,8 +47,9 @@ async def login(engine: KubernetesEngine, request: Request) -> Response | None:
     await review(cluster, token, account, role.audience)
     if not await _is_selected(cluster, account, role):
         raise PermissionDenied("namespace not authorized")
+    annotations = await fetch_alias_metadata(cluster, account) if config.uses_annotations else {}
     require_unchanged((role, config), (engine.role(name), engine.config()))
-    return Response(login=_login(name, role, account, token))
+    return Response(login=_login(name, role, account, token, annotations))
 
 
 def role_of_login(_engine: KubernetesEngine, request: Request) -> str:
@@ -54,16 +71,18 @@ async def _is_selected(cluster: Cluster, account: Account, role: Role) -> bool:
     return parse_selector(role.namespace_selector).fits(await namespace_labels(cluster, account.namespace))
 
 
-def _login(role_name: str, role: Role, account: Account, token: str) -> Login:
+def _login(role_name: str, role: Role, account: Account, token: str, annotations: dict[str, str]) -> Login:
     metadata = {
         "service_account_uid": account.uid,
         "service_account_name": account.name,
         "service_account_namespace": account.namespace,
         "service_account_secret_name": account.secret_name,
     }
+    if reserved := sorted(metadata.keys() & annotations.keys()):  # policy templates trust these keys
+        raise BadRequest(f"the service account's annotations set reserved alias metadata: {', '.join(reserved)}")
     return Login(
         alias=f"{account.namespace}/{account.name}" if role.alias_source == NAME else account.uid,
-        alias_metadata=metadata,
+        alias_metadata=annotations | metadata,
         display_name=f"{account.namespace}-{account.name}",
         metadata={**metadata, "role": role_name},
         internal={"role": role_name, _TOKEN: token},  # a renewal asks with it
@@ -73,8 +92,9 @@ def _login(role_name: str, role: Role, account: Account, token: str) -> Login:
 
 
 async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
-    """Answer the renewal of a token with the role's present durations, if its account is still there.
+    """Renew a token with the role's current TTLs, unless its service account is known to be gone.
 
+    An outage of the API server must not expire the tokens and leases of running pods.
     Raises BadRequest if the role is gone, PermissionDenied if the account is.
     """
     role = engine.role(str(request.secret_data.get("role", "")))
@@ -83,15 +103,24 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
     config = engine.config()
     if config is None:
         raise BadRequest("could not load backend configuration: write it first")
-    told, token = request.auth.meta, str(request.secret_data.get(_TOKEN, ""))
-    cluster = connect(config, token)
-    place = (told.get("service_account_namespace", ""), told.get("service_account_name", ""))
-    is_there = await has_account(cluster, *place, told.get("service_account_uid", ""))
-    if is_there is None and token and (account := read_again(token, engine.system.now())) is not None:
-        await review(cluster, token, account, role.audience)
-    elif is_there is False:
-        raise PermissionDenied("the service account does not exist any more")
+    token = str(request.secret_data.get(_TOKEN, ""))
+    try:
+        async with asyncio.timeout(RENEWAL_CHECK_TIMEOUT_SECONDS):
+            await _verify_account(connect(config, token), request.auth.meta, role, token, engine.system.now())
+    except (UpstreamFailed, TimeoutError) as error:
+        reason = error.messages[0] if isinstance(error, UpstreamFailed) else "the Kubernetes API timed out"
+        _log.warning("token renewed without verifying its service account", mount=engine.mount.path, reason=reason)
     return Response(login=Renewal(token=role.token))
+
+
+async def _verify_account(cluster: Cluster, meta: Mapping[str, str], role: Role, token: str, now: float) -> None:
+    """Raise PermissionDenied if the cluster shows that the account of a login is gone."""
+    namespace, name, uid = (meta.get(f"service_account_{part}", "") for part in ("namespace", "name", "uid"))
+    exists = await has_account(cluster, namespace, name, uid)
+    if exists is False:
+        raise PermissionDenied("the service account does not exist any more")
+    if exists is None and token and (account := read_again(token, now)) is not None:
+        await review(cluster, token, account, role.audience)
 
 
 PATHS = (

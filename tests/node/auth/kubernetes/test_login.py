@@ -1,12 +1,14 @@
 """Logging in with tokens that are good, and with all that are not."""
 
 import json
+import socket
 
 import pytest
 import trustme
 from joserfc import jws
 from support.fake_kubernetes import AUDIENCE, REVIEWS, public_pem, running_cluster_api
 from support.fake_vault import running_fake
+from support.server import free_port
 
 from strongroom_node.auth.kubernetes import ENGINE
 from strongroom_node.auth.kubernetes import cluster as cluster_module
@@ -128,6 +130,25 @@ async def test_a_namespace_may_be_chosen_by_its_labels(mount, cluster):
     cluster.namespaces |= {"blue": {"secrets": "yes"}, "red": {"secrets": "no"}}
     assert await login(mount, cluster.token("blue"), "labelled")
     await refused(mount, cluster.token("red"), "labelled", "namespace not authorized")
+    cluster.shows_namespaces = False
+    with pytest.raises(UpstreamFailed, match="denies `get` on namespaces to token_reviewer_jwt"):
+        await login(mount, cluster.token("blue"), "labelled")
+
+
+async def test_annotations_become_alias_metadata(mount, cluster):
+    cluster.annotations = {"vault.hashicorp.com/alias-metadata-team": "shop", "other": "x"}
+    assert "team" not in (await login(mount, cluster.token())).alias_metadata
+    config = {"kubernetes_host": cluster.address, "use_annotations_as_alias_metadata": True}
+    await mount.request("update", "config", config)
+    assert (await mount.body("read", "config"))["use_annotations_as_alias_metadata"] is True
+    result = await login(mount, cluster.token())
+    assert {key: value for key, value in result.alias_metadata.items() if key not in result.metadata} == {
+        "team": "shop"
+    }
+    await refused(mount, cluster.token(uid="of-an-earlier-account"))
+    cluster.annotations["vault.hashicorp.com/alias-metadata-service_account_namespace"] = "kube-system"
+    with pytest.raises(BadRequest, match="reserved alias metadata: service_account_namespace"):
+        await login(mount, cluster.token())
 
 
 @pytest.mark.parametrize("name", ["a/../b", "+", "*", "a%2fb", "WEB_", "a b", "", "../../secrets", "a\n"])
@@ -251,7 +272,7 @@ async def test_an_api_that_fails_is_not_the_callers_mistake(mount, cluster):
         ({"kubernetes_host": "http://127.0.0.1:9"}, "cannot connect"),
         (
             {"kubernetes_host": cluster.address, "token_reviewer_jwt": "old"},
-            "refuses the token that this method asks with",
+            "rejects token_reviewer_jwt",
         ),
         ({"kubernetes_host": f"{cluster.address}/elsewhere", "token_reviewer_jwt": "reviewer-token"}, "status 404"),
         ({"kubernetes_host": "https://127.0.0.1:9", "kubernetes_ca_cert": "nonsense"}, "holds no certificate"),
@@ -315,3 +336,13 @@ async def test_who_may_not_see_accounts_has_the_token_reviewed_while_it_lasts(mo
         await ENGINE.renew_login(mount.engine, asked)
     mount.clock.advance(3600)  # from here on nobody can tell
     assert await ENGINE.renew_login(mount.engine, asked)
+
+
+async def test_renewal_survives_an_outage_of_the_api(mount, cluster, monkeypatch):
+    monkeypatch.setattr(login_module, "RENEWAL_CHECK_TIMEOUT_SECONDS", 0.2)
+    request = renewal(await login(mount, cluster.token()))
+    with running_fake() as failing, socket.create_server(("127.0.0.1", 0)) as silent:
+        failing.answer("GET", "/api/v1/namespaces/prod/serviceaccounts/web", None, 503)
+        for host in (f"http://127.0.0.1:{free_port()}", failing.address, f"http://127.0.0.1:{silent.getsockname()[1]}"):
+            await mount.request("update", "config", {"kubernetes_host": host})
+            assert (await ENGINE.renew_login(mount.engine, request)).login.token.policies == ("p",)
