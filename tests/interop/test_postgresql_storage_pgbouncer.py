@@ -9,6 +9,11 @@ import asyncpg
 import pytest
 from cluster.postgresql.conftest import House, house
 from cluster.postgresql.test_appends import *  # noqa: F403
+from cluster.postgresql.test_database import (
+    own_house,
+    test_a_format_is_in_force_once_every_node_reads_it,
+    test_no_function_or_operator_of_another_user_is_called,
+)
 from cluster.postgresql.test_restoration import *  # noqa: F403
 from cluster.postgresql.test_states import *  # noqa: F403
 from cluster.postgresql.test_store import *  # noqa: F403
