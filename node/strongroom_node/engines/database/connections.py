@@ -14,6 +14,7 @@ from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.addresses import PASSWORD
 from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordWrong
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, USERS, Config
+from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING
 from strongroom_node.engines.database.root import ROTATE, SHOWN_SECONDS
 from strongroom_node.engines.database.rotating import (
     REQUEST_SECONDS,
@@ -51,8 +52,9 @@ FIELDS: Final[Mapping[str, Field]] = {
     "tls_server_name": Text("Name that the certificate of a MySQL server has, if not that of its host."),
     "tls_skip_verify": Bool("Whether to take any certificate of a MySQL server in spite of tls_ca."),
     "password_authentication": Text("`password` to send passwords as they are, even if the database keeps verifiers."),
-    "reassign_to": Text("User who gets what removed users own; the connection's own if not given."),
-    "end_sessions": Bool("Whether removing a user ends its sessions."),
+    "reassign_to": Text("Role that gets the objects of revoked users; if empty, they stay with the locked user."),
+    "end_sessions": Bool("Whether revocation terminates all of a user's sessions, even those without privileges."),
+    "moved_from": StringList("Former servers, as host:port. Their users count as revoked if this server lacks them."),
     "rotation_period": Duration("Time between changes of the password."),
     "rotation_schedule": Text("Times of these changes instead, as a cron line in UTC."),
     "rotation_window": Duration("For how long after each of these times it may be changed."),
@@ -159,6 +161,8 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     await engine.system.retry_removals(name)
     if request.get("connection_url", config.connection_url) != config.connection_url:
         warnings.append("the password in connection_url is kept apart from it, and is not shown any more")
+    if request.get("reassign_to"):
+        warnings.append(REASSIGN_WARNING)
     text = "; ".join(filter(None, warnings))
     return done_with_warning(text) if text else None
 
@@ -171,11 +175,12 @@ def _moved(before: Config | None, config: Config) -> str:
         old, new = (registry.load(each.plugin_name).read_url(each.connection_url).address for each in (before, config))
     except BadRequest:  # an earlier release took that URL: this write may be what mends it
         return ""
-    if not set(old.hosts).isdisjoint(new.hosts):
+    if not set(old.hosts).isdisjoint(new.hosts) or set(old.shown_hosts.split(",")) <= set(config.moved_from):
         return ""
     return (
         f"users that were made on {old.shown_hosts} will be removed from {new.shown_hosts} only: if the old server "
-        "stays in use, write its connection_url again and revoke their leases first"
+        "stays in use, write its connection_url again and revoke their leases first; otherwise write "
+        f"moved_from={old.shown_hosts}"
     )
 
 

@@ -30,6 +30,9 @@ LATER_SECONDS: Final = 5.0
 STEPS_MORE: Final = 2
 """Beside the statements: the silence before them, and the commit."""
 
+AWAITED_STATEMENTS_MAX: Final = 16
+"""Removing an unfinished user delays other removals, so it waits for this many statements and otherwise runs twice."""
+
 AGAIN_SECONDS: Final = 600.0
 """When a removal runs once more where the server may go on with a change that it should have ended."""
 
@@ -50,14 +53,16 @@ async def _give(engine: DatabaseEngine, request: Request) -> Response | None:
     template = database.config.username_template
     username, is_random = new_name(template, database.plugin, display_name, name, engine.system.now())
     password, verifier = engine.new_user_password(role.credential_config, database.config)
-    secret = Secret(USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=_to_remove(name, role, username))
-    statements = read(role.creation_statements, database.plugin.dialect)
+    internal = {**_to_remove(name, role, username), "hosts": database.hosts}
+    secret = Secret(USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
+    count, seconds = len(read(role.creation_statements, database.plugin.dialect)), database.plugin.statement_seconds
+    may_outlast = server.may_outlast or count > AWAITED_STATEMENTS_MAX
     intent = engine.system.intend(
         request,
         secret,
         system=role.db_name,
-        wait_seconds=database.plugin.statement_seconds * (len(statements) + STEPS_MORE),
-        again_seconds=AGAIN_SECONDS if server.may_outlast else 0.0,
+        wait_seconds=seconds * (min(count, AWAITED_STATEMENTS_MAX) + STEPS_MORE),
+        again_seconds=max(AGAIN_SECONDS, seconds * count) if may_outlast else 0.0,
     )
     mark = engine.mark + intent.lease_id
     if not is_random:
@@ -192,20 +197,51 @@ async def _take_back(engine: DatabaseEngine, request: Request) -> Response | Non
 
 
 async def _take_back_together(engine: DatabaseEngine, requests: Sequence[Request]) -> None:
-    """Remove users, all in one transaction."""
+    """Remove users, in one batch for each connection where that is possible."""
     by_connection: dict[str, list[dict[str, Any]]] = {}
     for request in requests:
         by_connection.setdefault(request.secret_data["db_name"], []).append(request.secret_data)
     for connection, users in by_connection.items():
         database = engine.database(connection, even_removed=True)
-        there = [user for user in users if user.get("mark") or _is_of_lease(engine.view, connection, user)]
-        removals = [await _removal(engine, database, user) for user in there]
-        async with database.change(REMOVAL_SECONDS) as ask:
-            await ask("remove", methodcaller("remove", removals))
-        with engine.view.transaction() as tx:
-            ours = [user["username"] for user in users if _is_of_lease(tx, connection, user)]
-            forget_users(tx, connection, ours)
-        await tx.commit()
+        batch = []
+        for user in users:
+            if not (user.get("mark") or _is_of_lease(engine.view, connection, user)):
+                continue
+            removal = await _removal(engine, database, user)
+            if database.plugin.can_share_session(removal.change) and not _has_moved(database, user):
+                batch.append((user, removal))
+            else:
+                await _remove_batch(engine, connection, database, [(user, removal)])
+        if batch:
+            await _remove_batch(engine, connection, database, batch)
+
+
+async def _remove_batch(
+    engine: DatabaseEngine, connection: str, database: Database, batch: Sequence[tuple[dict[str, Any], Removal]]
+) -> None:
+    async with database.change(REMOVAL_SECONDS) as ask:
+        for user, _ in batch:
+            username = user["username"]
+            is_unrevoked = engine.view.get(user_key(connection, username)) is not None
+            if (
+                _has_moved(database, user)
+                and is_unrevoked
+                and not await ask("list", methodcaller("has_user", username))
+            ):
+                hosts = ",".join(user["hosts"])
+                raise BadRequest(
+                    f"{username} was created on {hosts} and is not on {','.join(database.hosts)}: restore the old "
+                    f"connection_url to revoke it, or write moved_from={hosts} if that server is no longer in use"
+                )
+        await ask("remove", lambda session: session.remove([removal for _, removal in batch]))
+    with engine.view.transaction() as tx:
+        forget_users(tx, connection, [user["username"] for user, _ in batch if _is_of_lease(tx, connection, user)])
+    await tx.commit()
+
+
+def _has_moved(database: Database, user: dict[str, Any]) -> bool:
+    """Return whether a user was created on another server. Leases of earlier releases do not name theirs."""
+    return "hosts" in user and set(user["hosts"]).isdisjoint((*database.hosts, *database.config.moved_from))
 
 
 def _is_of_lease(source: StorageView | Transaction, connection: str, user: dict[str, Any]) -> bool:

@@ -54,6 +54,11 @@ class Database:
         """Who logs in where, for messages."""
         return f"user={self.config.username} database={self._address.database}: {self._address.shown_hosts}"
 
+    @property
+    def hosts(self) -> list[str]:
+        """The servers of the connection URL, as `host:port`."""
+        return [f"{host}:{port}" for host, port in self._address.hosts]
+
     async def server(self) -> Server:
         """What is known of the server since somebody logged in; that is done if nobody has yet."""
         if self._server is None:

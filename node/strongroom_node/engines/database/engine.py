@@ -135,7 +135,8 @@ class DatabaseEngine(Engine):
             verifier = await self.system.run_blocking(scram_verifier, password)
         texts = database.plugin.fill(statements, {**values, "username": values["name"]}, verifier)
         written = "\n".join(statement.text for statement in statements)
-        return Change(values["name"], texts, written, (password, verifier))
+        commands = tuple(statement.command for statement in statements)
+        return Change(values["name"], texts, written, (password, verifier), commands=commands)
 
     # --- ends
 

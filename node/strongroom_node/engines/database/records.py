@@ -46,6 +46,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tls_skip_verify: bool = False
     written: bytes = b""
     """Salt and digest of the password that somebody gave last, once a rotation has replaced it."""
+    moved_from: tuple[str, ...] = ()
+    """Former servers, as `host:port`, whose users the operator has declared to be moved or gone."""
 
     @property
     def username(self) -> str:

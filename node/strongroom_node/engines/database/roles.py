@@ -1,6 +1,6 @@
 """Roles: how users are made that end with their lease."""
 
-import re
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -8,7 +8,8 @@ import msgspec
 from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, Role
-from strongroom_node.engines.database.statements import Statements, read
+from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, check_statements
+from strongroom_node.engines.database.statements import MYSQL, POSTGRESQL, Dialect, StatementInvalid, Statements, read
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, KeyValue, Text
 from strongroom_node.sdk.globs import matches_any
@@ -34,21 +35,8 @@ FIELDS: Final = {
     "max_ttl": Duration("How long it may last with renewals."),
     "credential_type": Text("Kind of credentials: password.", default="password"),
     "credential_config": KeyValue("For passwords: password_policy."),
-    "reassign_to": Text("User who gets what removed users own; as the connection says if not given."),
+    "reassign_to": Text("Role that gets the objects of revoked users; overrides the connection's setting."),
 }
-
-_ON_ALL: Final = re.compile(r"\bON\s+ALL\s+\w+\s+IN\s+SCHEMA\b", re.IGNORECASE)
-_TO: Final = re.compile(r"\bTO\b", re.IGNORECASE)
-_CROWDED: Final = (
-    "PostgreSQL notes each user in every table of GRANT ... ON ALL TABLES, and has room for some 2400 there: "
-    "grant to a group role once, and that role to the users"
-)
-
-
-def grants_on_all(statement: str) -> bool:
-    """Whether a text gives somebody rights on all tables, or their like."""
-    found = _ON_ALL.search(statement)
-    return found is not None and _TO.search(statement, found.end()) is not None
 
 
 def checked_credentials(credential_type: str, config: dict[str, str]) -> None:
@@ -92,17 +80,30 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if STATIC.get(engine.view, ROLES.key(request)) is not None:
         raise BadRequest("Role and Static Role names must be unique")
     engine.require_policy(role.credential_config.get("password_policy", ""))
-    config = CONFIGS.get(engine.view, role.db_name)
-    warning = ""
-    if config is not None:
-        dialect = registry.load(config.plugin_name).dialect
-        for name in STATEMENTS:
-            read(getattr(role, name), dialect)
-        is_crowded = dialect.has_dollar_quotes and any(map(grants_on_all, role.creation_statements))
-        warning = _CROWDED if is_crowded else ""
+    warnings = _check_role(ROLES.key(request), role, CONFIGS.get(engine.view, role.db_name))
+    if request.get("reassign_to"):
+        warnings.append(REASSIGN_WARNING)
     await ROLES.change(engine, request, _decide)
     await engine.system.retry_removals(role.db_name)
-    return done_with_warning(warning) if warning else None
+    return done_with_warning("; ".join(warnings)) if warnings else None
+
+
+def _check_role(name: str, role: Role, config: Config | None) -> list[str]:
+    """Return warnings about a role. Raises StatementInvalid if its connection's database cannot parse a statement."""
+
+    def check_fields(dialect: Dialect) -> list[str]:
+        return [text for field in STATEMENTS for text in check_statements(field, read(getattr(role, field), dialect))]
+
+    if config is not None:
+        warnings = check_fields(registry.load(config.plugin_name).dialect)
+        if not matches_any(name, config.allowed_roles):
+            warnings.append(f'allowed_roles of the connection "{role.db_name}" does not include this role')
+        return warnings
+    missing = f'there is no connection "{role.db_name}" yet: check db_name, or write config/{role.db_name}'
+    for dialect in (POSTGRESQL, MYSQL):
+        with suppress(StatementInvalid):
+            return [missing, *check_fields(dialect)]
+    return [missing]
 
 
 PATHS = ROLES.paths(

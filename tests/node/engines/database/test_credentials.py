@@ -11,7 +11,7 @@ from strongroom_node.expiration.intents import LeaseIntent
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.request import Operation, Request
 
-from .conftest import connect, running_house
+from .conftest import connect, rows, running_house
 
 USERS = "SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%'"
 
@@ -90,36 +90,6 @@ async def test_no_user_is_there_before_its_intent_is_stored(node, ask, monkeypat
     assert ask(USERS) == []
 
 
-async def test_what_a_user_owned_stays(node, ask):
-    owner = 'CREATE ROLE "{{name}}" LOGIN PASSWORD \'{{password}}\'; GRANT CREATE ON SCHEMA public TO "{{name}}"'
-    await node.ask("update", "database/roles/owner", db_name="pg", creation_statements=owner)
-    made = await node.ask("read", "database/creds/owner")
-    ask("CREATE TABLE kept AS SELECT 1 AS one", made.data["username"], made.data["password"])
-    await revoke(node, made)
-    assert ask("SELECT one FROM kept") == [(1,)]
-    assert ask("SELECT tableowner FROM pg_tables WHERE tablename = 'kept'") == [("vaultadmin",)]
-    assert ask(USERS) == []
-    ask("DROP TABLE kept")
-
-
-async def test_what_keeps_a_user_is_named(node, ask, postgres):
-    """Objects in another database of the server can only be reached there."""
-    owner = 'CREATE ROLE "{{name}}" LOGIN PASSWORD \'{{password}}\'; GRANT CREATE ON DATABASE postgres TO "{{name}}"'
-    await node.ask("update", "database/roles/owner", db_name="pg", creation_statements=owner)
-    made = await node.ask("read", "database/creds/owner")
-    account = f"{made.data['username']}:{made.data['password']}"
-    with closing(psycopg2.connect(f"postgresql://{account}@{postgres.address}/postgres")) as session:
-        session.autocommit = True
-        session.cursor().execute("CREATE SCHEMA kept")
-    refusal = await node.refusal("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
-    assert "1 object in database postgres" in str(refusal)
-    with closing(psycopg2.connect(postgres.url.replace("/app?", "/postgres?"))) as session:
-        session.autocommit = True
-        session.cursor().execute("DROP SCHEMA kept")
-    await revoke(node, made)
-    assert ask(USERS) == []
-
-
 async def test_a_session_ends_with_its_user_if_the_connection_says_so(node, ask, postgres):
     await connect(node, postgres.address, end_sessions=True)
     made = await node.ask("read", "database/creds/readonly")
@@ -172,6 +142,11 @@ async def test_the_server_gets_no_password():
             made = await node.ask("read", "database/creds/readonly")
             assert "SCRAM-SHA-256$4096:" in server.log
             assert made.data["password"] not in server.log
+            block = "DO $$ BEGIN CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'; END $$"
+            await node.ask("update", "database/roles/block", db_name="pg", creation_statements=block)
+            made = await node.ask("read", "database/creds/block")
+            assert rows(server, "SELECT 1", made.data["username"], made.data["password"]) == [(1,)]
+            assert made.data["password"] not in server.log
             await connect(node, server.address, password_authentication="password")
             made = await node.ask("read", "database/creds/readonly")
             assert made.data["password"] in server.log
@@ -202,6 +177,56 @@ async def test_a_comment_ends_with_its_line(node, ask):
     made = await node.ask("read", "database/creds/noted")
     assert ask("SELECT 1", made.data["username"], made.data["password"]) == [(1,)]
     await revoke(node, made)
+
+
+@pytest.mark.parametrize(
+    "creation",
+    [
+        "-- app user\rCREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}';",
+        "/* a /* nested */ user's comment */ CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'",
+        'CREATE ROLE "{{name}}" LOGIN PASSWORD $pw${{password}}$pw$; SELECT $é$it\'s; "$é$',
+        "CREATE ROLE U&\"{{name}}\" LOGIN PASSWORD U&'{{password}}'; SELECT E'a''b\\'c', E'a'\n'\\''",
+        "DO $$ BEGIN -- it's code\n EXECUTE $q$CREATE ROLE {{name}} LOGIN PASSWORD '{{password}}'$q$; END $$",
+        "DO $$ BEGIN EXECUTE format('CREATE ROLE %I LOGIN PASSWORD %L', $n${{name}}$n$, '{{password}}'); END $$",
+        "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}';" + 'GRANT USAGE ON SCHEMA public TO "{{name}}";' * 500,
+    ],
+    ids=["cr", "nested-comment", "dollar-literal", "escapes", "execute", "format", "many"],
+)
+@pytest.mark.parametrize("authentication", ["scram-sha-256", "password"])
+async def test_statements_are_tokenised_as_the_server_does(node, ask, creation, authentication):
+    await node.ask("update", "sys/policies/password/odd", policy='length = 40\nrule "charset" { charset = "a\'\\\\;" }')
+    await node.ask("update", "database/config/pg", password_policy="odd", password_authentication=authentication)
+    assert await node.ask("update", "database/roles/app", db_name="pg", creation_statements=creation) is None
+    lease = await node.ask("read", "database/creds/app")
+    assert ask("SELECT 1", lease.data["username"], lease.data["password"]) == [(1,)]
+    await revoke(node, lease)
+    assert ask(USERS) == []
+
+
+async def test_a_mistyped_placeholder_never_becomes_the_password(node, ask):
+    creation = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{pasword}}'"
+    response = await node.ask("update", "database/roles/typo", db_name="pg", creation_statements=creation)
+    assert "unknown placeholder {{pasword}}" in response.warnings[0]
+    assert "{{pasword}} would be the password" in str(await node.refusal("read", "database/creds/typo"))
+    assert ask(USERS) == []
+
+
+@pytest.mark.parametrize(
+    ("fields", "warning"),
+    [
+        ({"db_name": "gp"}, 'there is no connection "gp"'),
+        ({"db_name": "gp", "creation_statements": "ro.sql"}, "creation_statements=@FILE"),
+        ({"revocation_statements": "sql/drop.sql"}, "revocation_statements=@FILE"),
+        ({"creation_statements": "CREATE ROLE app -- {{name}}"}, "has no {{name}}"),
+        ({"renew_statements": "ALTER ROLE {{name}} VALID UNTIL '{{ expiration }}'"}, "placeholder {{ expiration }}"),
+        ({"revocation_statements": 'REASSIGN OWNED BY "{{name}}" TO postgres'}, "the new owner's privileges"),
+        ({"reassign_to": "shop"}, "the privileges of reassign_to"),
+    ],
+)
+async def test_a_probable_mistake_in_a_role_gets_a_warning(node, fields, warning):
+    role = {"db_name": "pg", "creation_statements": "CREATE ROLE {{name}}; SELECT '{{1,2},{3,4}}'::int[]"}
+    assert await node.ask("update", "database/roles/app", **role) is None
+    assert warning in (await node.ask("update", "database/roles/app", **fields)).warnings[0]
 
 
 async def test_a_connection_that_is_deleted_meanwhile_makes_no_user(node, ask, monkeypatch):

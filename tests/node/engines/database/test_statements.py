@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.engines.database.plugins.postgresql import PLUGIN
-from strongroom_node.engines.database.roles import grants_on_all
+from strongroom_node.engines.database.role_warnings import grants_on_all
 from strongroom_node.engines.database.statements import MYSQL, POSTGRESQL, StatementInvalid, read
 from strongroom_node.engines.database.usernames import new_name
 
@@ -35,6 +35,9 @@ def filled(text, dialect=POSTGRESQL, **values):
         ("SELECT 1 -- it's; one\n; SELECT 2", 2),
         ("SELECT /* it's; */ 1; SELECT 2", 2),
         ("SELECT a$b$; SELECT c$b$", 2),
+        ("SELECT 1 # 2; SELECT 1 ` 2; SELECT 3", 3),
+        ("SELECT 1 /*! it's; */", 1),
+        ("DO LANGUAGE plperl $$ # it's; Perl $$; SELECT 2", 2),
     ],
 )
 def test_a_semicolon_ends_a_statement_only_outside_of_quotes(text, count):
@@ -47,21 +50,41 @@ def test_mysql_has_backslashes_and_no_dollar_quotes():
     assert filled(r"SET @a = '{{password}}'", MYSQL, password="a\\'b") == [r"SET @a = 'a\\''b'"]
 
 
+@pytest.mark.parametrize(
+    ("text", "count"),
+    [
+        ("# the shop's readers; all\nSELECT 1; SELECT 2", 2),
+        ("SELECT 1--1; SELECT 2", 2),
+        ("SELECT 1 -- it's\r; one", 1),
+        ("SELECT /* /* */ 1; SELECT 2", 2),
+        ('SELECT "it\\"s;", `a\\`; SELECT 2', 2),
+    ],
+)
+def test_mysql_has_its_own_comments_and_quotes(text, count):
+    assert len(read([text], MYSQL)) == count
+
+
+def test_mysql_executes_versioned_comments():
+    assert filled("/*!80000 DROP USER '{{name}}' */ /*M! , '{{name}}' */", MYSQL, name="a") == [
+        "/*!80000 DROP USER 'a' */ /*M! , 'a' */"
+    ]
+
+
 def test_statements_come_as_texts_arrays_and_base64():
     two = ["CREATE USER a, b", "GRANT x TO a"]
     for texts in (two, [";".join(two)], [json.dumps(two)], [base64.b64encode(json.dumps(two).encode()).decode()]):
         assert [statement.text.strip() for statement in read(texts, POSTGRESQL)] == two
 
 
-@pytest.mark.parametrize("text", ["SELECT 'a", 'SELECT "a', "DO $a$ x $b$", "SELECT `"])
+@pytest.mark.parametrize("text", ["SELECT 'a", 'SELECT "a', "DO $a$ x $b$", "SELECT E'a\\'"])
 def test_a_text_without_an_end_is_refused(text):
     with pytest.raises(StatementInvalid, match="has no end"):
         read([text], POSTGRESQL)
 
 
 def test_there_are_limits():
-    with pytest.raises(StatementInvalid, match="at most 16"):
-        read(["SELECT 1;" * 17], POSTGRESQL)
+    with pytest.raises(StatementInvalid, match="at most 1000"):
+        read(["SELECT 1;" * 1001], POSTGRESQL)
     with pytest.raises(StatementInvalid, match="at most 65536"):
         read(["x" * 65537], POSTGRESQL)
 

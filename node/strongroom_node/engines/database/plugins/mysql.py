@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 import aiomysql
+import structlog
 from pymysql.constants import CLIENT
 from pymysql.err import Error, OperationalError
 
@@ -16,6 +17,8 @@ from strongroom_node.engines.database.plugins.port import (
     SILENCE_SECONDS,
     Address,
     Change,
+    ConnectionLimitReached,
+    PartlyApplied,
     PasswordWrong,
     Plugin,
     Removal,
@@ -25,19 +28,34 @@ from strongroom_node.engines.database.plugins.port import (
 )
 from strongroom_node.engines.database.plugins.tls import client_context
 from strongroom_node.engines.database.statements import MYSQL, Statement, quoted
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused, Unavailable
+from strongroom_node.sdk.errors import SystemAway, SystemRefused, Unavailable
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
-_AWAY: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1203, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
+_AWAY: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
 """Full, out of connections, read only, shutting down, connection lost."""
 _BUSY: Final = frozenset({1205, 1213, 1969, 3024})
 _NO_RIGHT: Final = frozenset({1142, 1143, 1227})
 _WRONG_PASSWORD: Final = 1045
+_USER_LIMITS: Final = frozenset({1203, 1226})
+_NO_SUCH_SESSION: Final = 1094
 _NO_TLS: Final = 2026
 
 _CLEARTEXT: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
 _IDLE_SECONDS: Final = 600
 """The session ends by itself if its node is gone."""
+
+_STATELESS_COMMANDS: Final = ("CREATE USER ", "ALTER USER ", "DROP USER ", "GRANT ", "REVOKE ", "FLUSH ")
+"""Any other command, such as USE or SET, may change the session, and only a new login undoes all of that."""
+_SQL_MODE: Final = "sql_mode = REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', '')"
+"""Values are written with backslash escapes."""
+_END_SESSIONS_PRIVILEGES: Final = "PROCESS and CONNECTION_ADMIN (CONNECTION ADMIN in MariaDB)"
+
+_log = structlog.get_logger("database")
+
+
+class _Cursor(aiomysql.Cursor):  # type: ignore[misc]  # the driver has no types
+    async def _show_warnings(self, conn: Any) -> None:
+        """Skip the server's warnings, which the driver would print. They may quote a password."""
 
 
 class _Connection(aiomysql.Connection):  # type: ignore[misc]  # the driver has no types
@@ -73,12 +91,14 @@ class MySQLSession:
     def __init__(self, connection: aiomysql.Connection, *, is_mariadb: bool) -> None:
         self._connection = connection
         self.server = Server(may_outlast=not is_mariadb)  # MySQL limits reading statements only
-        limits = [f"wait_timeout = {SILENCE_SECONDS}", f"lock_wait_timeout = {SILENCE_SECONDS}"]
+        limits = [f"wait_timeout = {SILENCE_SECONDS}", f"lock_wait_timeout = {SILENCE_SECONDS}", _SQL_MODE]
         limits += [f"max_statement_time = {SILENCE_SECONDS}"] if is_mariadb else []
+        self._is_mariadb = is_mariadb
+        self._may_have_state = False
         self._limits = f"SET SESSION {', '.join(limits)}"
 
     async def _query(self, statement: str) -> tuple[tuple[Any, ...], ...]:
-        cursor = await self._connection.cursor()
+        cursor = await self._connection.cursor(_Cursor)
         await cursor.execute(statement)
         rows = await cursor.fetchall()
         await cursor.close()
@@ -86,16 +106,23 @@ class MySQLSession:
 
     async def begin(self) -> bool:
         """Have the server end the session if it hears nothing."""
+        if self._may_have_state:
+            return False
         with _errors():
             await self._query(self._limits)
             return not (await self._query("SELECT @@global.read_only"))[0][0]
 
     async def run(self, change: Change) -> None:
         """Run the statements one by one."""
-        await self._run(change, change.statements)
+        await self._run(change, change.statements[:1])
+        try:
+            await self._run(change, change.statements[1:])
+        except StatementRefused as error:
+            raise PartlyApplied(*error.messages) from None
         await self._rest()
 
     async def _run(self, change: Change, statements: Sequence[str]) -> None:
+        self._may_have_state |= not _is_stateless(change)
         with _errors(change):
             for statement in statements:
                 await self._query(statement)
@@ -117,49 +144,98 @@ class MySQLSession:
             raise StatementRefused(
                 "users who may come from certain hosts only are found in mysql.user: grant SELECT on it"
             )
-        await self._run(change, change.statements[:1])  # if this one fails, a user of that name is somebody else's
+        count = next((n for n, command in enumerate(change.commands, 1) if command.startswith("CREATE USER ")), 1)
+        await self._run(change, change.statements[:count])  # if CREATE USER fails, a user of that name is not ours
         try:
-            await self._run(change, change.statements[1:])
+            await self._run(change, change.statements[count:])
             await self._rest()
         except (StatementRefused, Unavailable) as error:
             if isinstance(error, SystemAway):
                 raise
-            with suppress(StatementRefused):
-                await self.run(Change(change.username, change.rollback, change.written))
+            if change.rollback:
+                self._may_have_state = True
+                with suppress(StatementRefused):
+                    await self._run(change, change.rollback)
             try:
-                await self._remove([change.username], ends_sessions=True)
+                await self._drop_users([change.username])
             except StatementRefused:
-                raise BadRequest(*error.messages) from None  # the user is still there
+                raise PartlyApplied(*error.messages) from None  # the user is still there
             raise
 
+    async def has_user(self, username: str) -> bool:
+        """Return whether a user exists; False if `mysql.user` may not be read."""
+        with _errors():
+            return bool(await self._accounts(_text(username)))
+
     async def remove(self, removals: Sequence[Removal]) -> None:
-        """Remove users by the operator's statements or by the usual one.
+        """Remove users with the operator's statements, or else with DROP USER.
 
-        One that has to have a mark stays: it cannot be told from another of its name.
+        A user that must have a mark stays, since it cannot be told from another user of that name.
         """
-        usual: dict[bool, list[str]] = {}
+        removals = [removal for removal in removals if not removal.mark]
+        default = [removal.change.username for removal in removals if not removal.change.statements]
         for removal in removals:
-            if removal.mark:
-                continue
-            if removal.change.statements:
-                await self.run(removal.change)
-            else:
-                usual.setdefault(removal.ends_sessions, []).append(removal.change.username)
-        for ends_sessions, usernames in usual.items():
-            await self._remove(usernames, ends_sessions=ends_sessions)
-
-    async def _remove(self, usernames: Sequence[str], *, ends_sessions: bool) -> None:
-        names = ", ".join(_text(name) for name in usernames)
-        with _errors(Change("", written="\n".join(usernames))):
-            accounts = await self._accounts(names) or [(name, "%") for name in usernames]
-            listed = ", ".join(f"{_text(name)}@{_text(host)}" for name, host in accounts)
-            await self._query(f"DROP USER IF EXISTS {listed}")
-            if ends_sessions:
-                sessions = f"SELECT id FROM information_schema.processlist WHERE user IN ({names})"  # noqa: S608
-                for (number,) in await self._query(sessions):
-                    with suppress(OperationalError):  # it may have ended
-                        await self._query(f"KILL {int(number)}")
+            with _errors():
+                is_due = removal.change.statements and await self._accounts(_text(removal.change.username)) != []
+            if is_due:
+                try:
+                    await self._run(removal.change, removal.change.statements)
+                except StatementRefused:
+                    await self._lock_out([removal.change.username])
+                    raise
+        if default:
+            try:
+                await self._drop_users(default)
+            except StatementRefused:
+                await self._lock_out(default)  # MySQL does not drop the definer of a view or routine
+                raise
+        if usernames := [removal.change.username for removal in removals if removal.ends_sessions]:
+            await self._end_sessions(usernames)
         await self._rest()
+
+    async def _find_accounts(self, usernames: Sequence[str]) -> list[str]:
+        accounts = await self._accounts(", ".join(map(_text, usernames))) or [(name, "%") for name in usernames]
+        return [f"{_text(name)}@{_text(host)}" for name, host in accounts]
+
+    async def _drop_users(self, usernames: Sequence[str]) -> None:
+        with _errors(Change("", written="\n".join(usernames))):
+            await self._query(f"DROP USER IF EXISTS {', '.join(await self._find_accounts(usernames))}")
+
+    async def _lock_out(self, usernames: Sequence[str]) -> None:
+        """Remove as much access as the connection's user may, from users that could not be dropped."""
+        with _errors():
+            accounts = await self._find_accounts(usernames)
+        for account in accounts:
+            for statement in (
+                f"ALTER USER {account} ACCOUNT LOCK",
+                f"REVOKE ALL PRIVILEGES, GRANT OPTION FROM {account}",
+                f"SET DEFAULT ROLE NONE {'FOR' if self._is_mariadb else 'TO'} {account}",
+            ):
+                with suppress(StatementRefused), _errors():
+                    await self._query(statement)
+        with suppress(StatementRefused):
+            await self._end_sessions(usernames)
+
+    async def _end_sessions(self, usernames: Sequence[str]) -> None:
+        """Terminate the users' sessions. Raises StatementRefused if the connection's user lacks the privileges."""
+        try:
+            with _errors():
+                # Without PROCESS, the process list silently omits other users, whereas this query fails.
+                await self._query("SELECT 1 FROM information_schema.innodb_trx LIMIT 1")
+                for session_id, username, *_ in await self._query("SHOW PROCESSLIST"):
+                    if username in usernames:
+                        await self._kill(int(session_id))
+        except StatementRefused as error:
+            _log.warning("sessions of revoked users not terminated", required_privileges=_END_SESSIONS_PRIVILEGES)
+            reason = "; ".join(error.messages)
+            raise StatementRefused(f"end_sessions needs {_END_SESSIONS_PRIVILEGES}: {reason}") from None
+
+    async def _kill(self, session_id: int) -> None:
+        try:
+            await self._query(f"KILL {session_id}")
+        except Error as error:
+            if _code(error) != _NO_SUCH_SESSION:
+                raise
 
     async def _accounts(self, names: str) -> list[tuple[str, str]] | None:
         """Users of these names, with the hosts that they may come from; None if that may not be read."""
@@ -210,6 +286,10 @@ class MySQL:
     password_statement = "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'"
     read_url = staticmethod(read_mysql)
 
+    def can_share_session(self, change: Change) -> bool:
+        """Return whether the statements leave the session unchanged."""
+        return _is_stateless(change)
+
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:  # noqa: ARG002
         """The statements with their values."""
         return tuple(statement.fill(values) for statement in statements)
@@ -242,7 +322,18 @@ class MySQL:
         raise SystemAway("no host is configured")
 
 
+class LegacyMySQL(MySQL):
+    """The plugin for servers that limit usernames to 16 characters. A custom template may still exceed that."""
+
+    username_template = '{{ printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16 }}'
+
+
 PLUGIN: Final[Plugin] = MySQL()
+LEGACY_PLUGIN: Final[Plugin] = LegacyMySQL()
+
+
+def _is_stateless(change: Change) -> bool:
+    return all(command.startswith(_STATELESS_COMMANDS) for command in change.commands)
 
 
 def _wanted_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
@@ -291,6 +382,8 @@ def _meaning(error: Error, change: Change | None, username: str) -> Exception:
     text = f"Error {code}: {cleaned(said, asked.written, (asked.username, username), asked.secrets)}"
     if code in _AWAY:
         return SystemAway(text)
+    if code in _USER_LIMITS:
+        return ConnectionLimitReached(text)
     if username:
         return PasswordWrong(text) if code == _WRONG_PASSWORD else SystemRefused(text)
     return Unavailable(text) if code in _BUSY else StatementRefused(text)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from strongroom_node.engines.database.statements import Dialect, Statement
-from strongroom_node.sdk.errors import BadRequest, SystemRefused
+from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
 
 SILENCE_SECONDS: Final = 5
 """After so long without a statement the database ends a change that has begun; a statement may take as long."""
@@ -16,8 +16,16 @@ class StatementRefused(BadRequest):
     """The database answered that it does not do this. Nothing of the change is left."""
 
 
+class PartlyApplied(BadRequest):
+    """The database rejected a statement, and earlier statements of the change may be committed."""
+
+
 class PasswordWrong(SystemRefused):
-    """The database lets a user in with another password only."""
+    """The database rejected the login's credentials. MySQL reports a wrong host or certificate in the same way."""
+
+
+class ConnectionLimitReached(SystemAway):
+    """The database accepted the password, but the user has no connections left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +97,8 @@ class Change:
     secrets: tuple[str, ...] = field(default=(), repr=False)
     rollback: tuple[str, ...] = ()
     """What removes a user that was made in part, where statements cannot be undone."""
+    commands: tuple[str, ...] = ()
+    """The `Statement.command` of each statement."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +111,7 @@ class Removal:
     change: Change
     mark: str = ""
     reassign_to: str = ""
-    """Who gets what the user owns; "" for the user of the connection."""
+    """The new owner of the user's objects; if empty, they stay with the locked user."""
     ends_sessions: bool = False
 
 
@@ -117,7 +127,10 @@ class Session(Protocol):
         """How the server was when the session was opened."""
 
     async def begin(self) -> bool:
-        """Begin a change that ends by itself after `SILENCE_SECONDS`; False if this server takes no writes."""
+        """Begin a change that ends by itself after `SILENCE_SECONDS`; False if a new session is needed.
+
+        That is so if the server takes no writes, or the session has state that cannot be reset.
+        """
 
     async def run(self, change: Change) -> None:
         """Run statements."""
@@ -128,8 +141,11 @@ class Session(Protocol):
     async def make(self, change: Change, mark: str) -> None:
         """Run the statements that make a user, and note `mark` beside it where that is possible."""
 
+    async def has_user(self, username: str) -> bool:
+        """Return whether a user is known to exist. The change stays open."""
+
     async def remove(self, removals: Sequence[Removal]) -> None:
-        """Remove those users that there are."""
+        """Remove the users that exist. A user that cannot be removed is locked out before the error is raised."""
 
     async def marked(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:
         """Users whose marks begin so, and the marks. Where there are none: users whose names begin so."""
@@ -161,6 +177,9 @@ class Plugin(Protocol):
 
     def read_url(self, url: str) -> ConnectionURL:
         """What a connection URL says. Raises BadRequest."""
+
+    def can_share_session(self, change: Change) -> bool:
+        """Return whether another change can follow this one in a batch without seeing its session state."""
 
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:
         """The statements with their values; where the database takes a `verifier`, that in place of the password."""

@@ -3,7 +3,7 @@
 import asyncio
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 import asyncpg
@@ -15,6 +15,8 @@ from strongroom_node.engines.database.plugins.port import (
     SILENCE_SECONDS,
     Address,
     Change,
+    ConnectionLimitReached,
+    PartlyApplied,
     PasswordWrong,
     Plugin,
     Removal,
@@ -22,35 +24,51 @@ from strongroom_node.engines.database.plugins.port import (
     StatementRefused,
     TLSFiles,
 )
+from strongroom_node.engines.database.plugins.postgresql_revocation import Revocation
 from strongroom_node.engines.database.plugins.tls import client_context
 from strongroom_node.engines.database.statements import POSTGRESQL, Statement, quoted
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused, Unavailable
+from strongroom_node.sdk.errors import SystemAway, SystemRefused, Unavailable
 
 # Classes and codes of https://www.postgresql.org/docs/current/errcodes-appendix.html
 _AWAY: Final = ("08", "53", "57P0", "25P03")
 """Connection lost, resources used up, shutting down or starting, session ended."""
 _REFUSED: Final = ("28", "3D", "42501")
 """When logging in: wrong password, no such database, no right to connect."""
-_HAS_OBJECTS: Final = "2BP01"
+_HAS_DETAIL: Final = frozenset({"2BP01", "42501"})
+"""Dependent objects and missing privileges. The details of other errors may contain parts of values."""
 _TOO_LARGE: Final = "54000"
 """Of a row, such as that of a table with rights for 2,400 users."""
 _WRONG_PASSWORD: Final = "28P01"
+_PROTOCOL_VIOLATION: Final = "08P01"
+"""PgBouncer reports every error with this code, including rejected logins."""
+_POOLER_WRONG_PASSWORD: Final = re.compile(r"auth(?:entication)? failed", re.IGNORECASE)
+_POOLER_REFUSED: Final = re.compile(r"no such (?:user|database)|login rejected|not allowed", re.IGNORECASE)
+_TOO_MANY_CONNECTIONS: Final = "53300"
+_ROLE_LIMIT_FUNCTION: Final = "InitializeSessionUserId"
+"""Reports a role's own connection limit, after authentication. Unlike the message, it is never translated."""
+_INTERNAL_ERROR: Final = "XX000"
 _BUSY: Final = frozenset({"57014", "55P03", "40P01", "40001", "XX000"})
 """A statement took too long, or another one was in its way."""
 
-_BEFORE: Final = r"(?:\s|--[^\n]*\n|/\*.*?\*/)*+"
-_USER_STATEMENT: Final = re.compile(
-    _BEFORE + r"(?:CREATE|ALTER)\s+(?:ROLE|USER|GROUP)\s+(?!MAPPING\b)", re.IGNORECASE | re.DOTALL
-)
-_END: Final = re.compile(_BEFORE + r"(?:COMMIT|END|PREPARE|ROLLBACK|ABORT)\b", re.IGNORECASE | re.DOTALL)
-"""What may end the transaction, so that what stands before or behind it lasts. An operator may have written that."""
+_ENDS_TRANSACTION: Final = ("COMMIT ", "END ", "PREPARE ", "ROLLBACK ", "ABORT ")
+"""An operator's statements may end the transaction, so that those before or after are committed."""
 
-_BEGIN: Final = f"""BEGIN READ WRITE; SET LOCAL statement_timeout = '{SILENCE_SECONDS}s';
+LOCK_TIMEOUT_MILLISECONDS: Final = 250
+"""For revocations. A user can hold locks for as long as it likes, and other requests wait for the session."""
+
+_SETTINGS: Final = f"""SET LOCAL statement_timeout = '{SILENCE_SECONDS}s';
 SET LOCAL idle_in_transaction_session_timeout = '{SILENCE_SECONDS}s'; SET LOCAL standard_conforming_strings = on"""
-"""Where a server reads `\\` in texts in the old way, a name that ends with one would end its quotes."""
+"""Without standard strings, a name that ends with a backslash would escape its quotes."""
+_BEGIN: Final = f"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; {_SETTINGS}"
+_RESET: Final = """CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DEALLOCATE ALL; UNLISTEN *;
+DISCARD TEMP"""
+"""Follows an operator's statements inside their transaction: after it, a pooler may hand the session to anyone."""
+_SHORT_LOCKS: Final = f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLISECONDS}"
+_SAFE_PATH: Final = "SET LOCAL search_path = pg_catalog, pg_temp"
+"""Precedes our own queries. Otherwise a user's function or operator could shadow a built-in and run as us."""
 _TAKES_NO_WRITES: Final = frozenset({"0A000", "25006"})
-_SERVER: Final = """SELECT current_setting('password_encryption'), current_setting('synchronous_standby_names'),
-(SELECT rolsuper FROM pg_roles WHERE rolname = current_user)"""
+_SERVER: Final = """SELECT pg_catalog.current_setting('password_encryption'::pg_catalog.text),
+pg_catalog.current_setting('synchronous_standby_names'::pg_catalog.text)"""
 _EXISTING: Final = """SELECT rolname::text, coalesce(shobj_description(oid, 'pg_authid'), '') FROM pg_roles
 WHERE rolname = ANY($1::text[])"""
 _MARKED: Final = """SELECT r.rolname::text, d.description FROM pg_shdescription d JOIN pg_roles r ON r.oid = d.objoid
@@ -69,7 +87,7 @@ class PostgreSQLSession:
         self._connection = connection
         # A COMMIT that waits for another server has no limit.
         self.server = Server(takes_verifier=server[0] == "scram-sha-256", may_outlast=bool(server[1]))
-        self._is_superuser = bool(server[2])
+        self.version: int = connection.get_server_version().major
         self._drafted: Change | None = None
 
     async def begin(self) -> bool:
@@ -86,35 +104,37 @@ class PostgreSQLSession:
 
     async def run(self, change: Change) -> None:
         """Run the statements and commit, in one message."""
-        await self._run(change, *change.statements)
+        try:
+            await self._send(change, *change.statements, _RESET, "COMMIT")
+        except StatementRefused as error:
+            if _ends_transaction(change):
+                raise PartlyApplied(*error.messages) from None
+            raise
 
     async def draft(self, change: Change, mark: str) -> None:
-        """Run the statements, and note the mark as a comment."""
-        if not any(map(_END.match, change.statements)):
+        """Run the statements and store the mark as a comment, without committing."""
+        if not _ends_transaction(change):
             await self._send(change, *_marked(change, mark))
             self._drafted = change
 
     async def make(self, change: Change, mark: str) -> None:
-        """The same if it was not done, and commit."""
+        """Commit the draft, or run the statements if there is none."""
         if self._drafted is change:
-            await self._run(change)
+            await self._send(change, "COMMIT")
             return
         try:
-            await self._run(change, *_marked(change, mark))
+            await self._send(change, *_marked(change, mark), "COMMIT")
         except StatementRefused as error:
-            raise BadRequest(*error.messages) from None  # the statements may have committed a part themselves
+            raise PartlyApplied(*error.messages) from None
 
-    async def _run(self, change: Change, *statements: str) -> None:
-        await self._send(change, *statements, "COMMIT")
-
-    async def _send(self, change: Change, *statements: str) -> None:
-        """Run statements in one message. If the server refuses one, it undoes them all."""
+    async def _send(self, change: Change, *statements: str, recovery: str = "") -> None:
+        """Run statements in one message. If one fails, roll back, reset the session and run `recovery`."""
         with _errors(change):
             try:
                 await self._execute("\n;".join(statements))  # a comment ends with its line
             except PostgresError as error:
                 if not _is_away(error):
-                    await self._connection.execute("ROLLBACK")
+                    await self._connection.execute(f"ROLLBACK; BEGIN; {_RESET}; COMMIT; {recovery}")
                 raise
 
     async def _execute(self, text: str) -> None:
@@ -123,50 +143,80 @@ class PostgreSQLSession:
             raise CharacterNotInRepertoireError("a statement has a NUL in it")
         await self._connection.execute(text)
 
-    async def remove(self, removals: Sequence[Removal]) -> None:
-        """Remove roles that there are, by the operator's statements or by the usual ones."""
+    async def _query_catalog(self, text: str, *arguments: Any) -> list[Any]:
+        """Return the rows of a query, and keep the safe search path for the rest of the transaction."""
         with _errors():
-            marks = dict(await self._connection.fetch(_EXISTING, [removal.change.username for removal in removals]))
-        found = [
-            each
-            for each in removals
-            if marks.get(each.change.username) in ((each.mark,) if each.mark else marks.values())
-        ]
-        usual: dict[tuple[str, bool], list[str]] = {}
-        statements: list[str] = []
-        for each in found:
-            if each.change.statements:
-                statements += each.change.statements
-            else:
-                usual.setdefault((each.reassign_to, each.ends_sessions), []).append(each.change.username)
-        for (owner, ends_sessions), names in usual.items():
-            statements += self._usual_removal(names, owner, ends_sessions=ends_sessions)
-        await self._run(_together(found), *statements)
+            await self._connection.execute(f"{_SAFE_PATH}; {_SHORT_LOCKS}")
+        return await self.query(text, *arguments)
 
-    def _usual_removal(self, names: Sequence[str], owner: str, *, ends_sessions: bool) -> list[str]:
-        """What roles own in this database gets another owner, since DROP OWNED would remove tables of applications."""
-        listed = ", ".join(quoted(name, '"') for name in names)
-        statements = [] if self._is_superuser else [f"GRANT {listed} TO CURRENT_USER"]
-        if ends_sessions:
-            texts = ", ".join(quoted(name, "'") for name in names)
-            statements.append(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename IN ({texts})")  # noqa: S608  -- texts are quoted
-        new_owner = quoted(owner, '"') if owner else "CURRENT_USER"
-        reassigned = f"REASSIGN OWNED BY {listed} TO {new_owner}"
-        return [*statements, reassigned, f"DROP OWNED BY {listed}", f"DROP ROLE {listed}"]
+    async def query(self, text: str, *arguments: Any) -> list[Any]:
+        """Return the rows of a query. See `postgresql_revocation.Transactions`."""
+        with _errors():
+            return list(await self._connection.fetch(text, *arguments))
+
+    async def finish(self, statements: Sequence[str], ending: str = "COMMIT", change: Change | None = None) -> None:
+        """Run statements, end the transaction and begin the next. See `postgresql_revocation.Transactions`."""
+        begin = f"{_BEGIN}; {_SAFE_PATH}; {_SHORT_LOCKS}"
+        await self._send(
+            change or Change("", written="\n".join(statements)), *statements, ending, begin, recovery=begin
+        )
+
+    async def has_user(self, username: str) -> bool:
+        """Return whether a role exists."""
+        return bool(await self._query_catalog(_EXISTING, [username]))
+
+    async def remove(self, removals: Sequence[Removal]) -> None:
+        """Remove the roles that exist, with the operator's statements or else as `Revocation` does."""
+        marks = dict(await self._query_catalog(_EXISTING, [removal.change.username for removal in removals]))
+        existing = [
+            removal
+            for removal in removals
+            if removal.change.username in marks and removal.mark in {"", marks[removal.change.username]}
+        ]
+        try:
+            if custom := [removal for removal in existing if removal.change.statements]:
+                await self._run_custom_removals(custom)
+            if default := [removal for removal in existing if not removal.change.statements]:
+                await Revocation(self, default).run()
+        except StatementRefused:
+            await self._send(Change(""), "ROLLBACK")  # the session is used again after this error
+            raise
+        await self._send(Change(""), "COMMIT")
+
+    async def _run_custom_removals(self, removals: Sequence[Removal]) -> None:
+        """Run the operator's revocation statements, and lock out each user for which they fail."""
+        if ending := [removal for removal in removals if removal.ends_sessions]:
+            await Revocation(self, ending).lock_out()  # a user that can still log in would just reconnect
+        if len(removals) > 1 and await self._try_custom_removals(removals) is None:
+            return
+        failures = [(each, error) for each in removals if (error := await self._try_custom_removals([each]))]
+        if failures:
+            with suppress(StatementRefused):
+                await Revocation(self, [removal for removal, _ in failures]).lock_out()
+            raise failures[0][1]
+
+    async def _try_custom_removals(self, removals: Sequence[Removal]) -> Exception | None:
+        restore = f"{_RESET}; {_SETTINGS}; {_SHORT_LOCKS}"  # also restores the operator's search path
+        statements = [text for removal in removals for text in (restore, *removal.change.statements)]
+        try:
+            await self.finish([*statements, _RESET], change=_together(removals))
+        except SystemAway:
+            raise
+        except (StatementRefused, Unavailable) as error:
+            return error
+        return None
 
     async def marked(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
-        """Roles whose marks begin so, and the marks."""
-        with _errors():
-            found = dict(await self._connection.fetch(_MARKED, begin, limit))
-            await self._connection.execute("COMMIT")
-        return found
+        """Return the roles whose marks have a prefix, with their marks."""
+        rows = await self._query_catalog(_MARKED, begin, limit)
+        await self._send(Change(""), "COMMIT")
+        return dict(rows)
 
     async def memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
-        """Pairs of these users and the roles that they are members of."""
-        with _errors():
-            found = await self._connection.fetch(_MEMBERSHIPS, list(usernames))
-            await self._connection.execute("COMMIT")
-        return {(user, role) for user, role in found}
+        """Return pairs of these users and the roles that they are members of."""
+        rows = await self._query_catalog(_MEMBERSHIPS, list(usernames))
+        await self._send(Change(""), "COMMIT")
+        return {(user, role) for user, role in rows}
 
     async def close(self) -> None:
         """Say goodbye, and end it."""
@@ -190,10 +240,13 @@ class PostgreSQL:
     password_statement = "ALTER ROLE \"{{name}}\" WITH PASSWORD '{{password}}'"
     read_url = staticmethod(read_postgresql)
 
+    def can_share_session(self, change: Change) -> bool:  # noqa: ARG002
+        """Return True, since the session is reset after each change."""
+        return True
+
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:
-        """The statements with their values; those that make or change users get the verifier."""
-        hidden = {**values, "password": verifier or values.get("password", "")}
-        return tuple(each.fill(hidden if _USER_STATEMENT.match(each.text) else values) for each in statements)
+        """Fill in the values; statements that set a role's password get the verifier."""
+        return tuple(statement.fill(values, verifier) for statement in statements)
 
     async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> PostgreSQLSession:
         """Log in; of several hosts, to the first that takes writes."""
@@ -223,7 +276,12 @@ PLUGIN: Final[Plugin] = PostgreSQL()
 
 def _marked(change: Change, mark: str) -> tuple[str, ...]:
     """The statements that make a user, and the one that notes its mark."""
-    return *change.statements, _MARK.format(name=quoted(change.username, '"'), mark=quoted(mark, "'"))
+    comment = _MARK.format(name=quoted(change.username, '"'), mark=quoted(mark, "'"))
+    return *change.statements, _RESET, _SETTINGS, comment
+
+
+def _ends_transaction(change: Change) -> bool:
+    return any(command.startswith(_ENDS_TRANSACTION) for command in change.commands)
 
 
 def _together(removals: Sequence[Removal]) -> Change:
@@ -263,15 +321,30 @@ def _meaning(error: PostgresError, change: Change | None, username: str) -> Exce
         ("", (username,), ()) if change is None else (change.written, (change.username,), change.secrets)
     )
     said = str(error.message or error)  # asyncpg raises some itself: a lost connection has neither message nor severity
-    if code == _HAS_OBJECTS and error.detail:
-        said += f": {error.detail}"  # what it owns in other databases, which keeps it from being removed
+    wants_plaintext = code == _INTERNAL_ERROR and "plaintext password" in said.lower()  # Neon
+    if code in _HAS_DETAIL and error.detail:
+        said += f": {error.detail}"
     elif code == _TOO_LARGE:
         said += "; grant rights to a group role once, and that role to the users"
     text = f"{error.severity or 'ERROR'}: {cleaned(said, written, known, secrets)} (SQLSTATE {code})"
+    if wants_plaintext:
+        return StatementRefused(f"{text}; set password_authentication=password on the connection")
+    if username and (refusal := _classify_login_error(error, said)):
+        return refusal(text)
     if _is_away(error):
         return SystemAway(text)
-    if username and code.startswith(_REFUSED):
-        return PasswordWrong(text) if code == _WRONG_PASSWORD else SystemRefused(text)
     if code in _BUSY:
         return Unavailable(text)
     return StatementRefused(text)
+
+
+def _classify_login_error(error: PostgresError, message: str) -> type[Exception] | None:
+    code = str(error.sqlstate)
+    is_pooler = code == _PROTOCOL_VIOLATION
+    if code == _WRONG_PASSWORD or (is_pooler and _POOLER_WRONG_PASSWORD.search(message)):
+        return PasswordWrong
+    if code.startswith(_REFUSED) or (is_pooler and _POOLER_REFUSED.search(message)):
+        return SystemRefused
+    if code == _TOO_MANY_CONNECTIONS and error.server_source_function == _ROLE_LIMIT_FUNCTION:
+        return ConnectionLimitReached
+    return None

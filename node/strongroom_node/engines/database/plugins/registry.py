@@ -6,24 +6,25 @@ from typing import Final
 from strongroom_node.engines.database.plugins.port import Plugin
 from strongroom_node.sdk.errors import BadRequest
 
-_MODULES: Final = {
-    "postgresql-database-plugin": "postgresql",
-    "mysql-database-plugin": "mysql",
-    "mysql-aurora-database-plugin": "mysql",
-    "mysql-rds-database-plugin": "mysql",
-    "mysql-legacy-database-plugin": "mysql",
+_PLUGINS: Final = {
+    "postgresql-database-plugin": ("postgresql", "PLUGIN"),
+    "mysql-database-plugin": ("mysql", "PLUGIN"),
+    "mysql-aurora-database-plugin": ("mysql", "LEGACY_PLUGIN"),
+    "mysql-rds-database-plugin": ("mysql", "LEGACY_PLUGIN"),
+    "mysql-legacy-database-plugin": ("mysql", "LEGACY_PLUGIN"),
 }
+"""The module and the attribute of each plugin."""
 
 
 def load(name: str) -> Plugin:
     """The plugin of a name. Raises BadRequest."""
     if not name:
         raise BadRequest("empty plugin name")
-    module = _MODULES.get(name)
-    if module is None:
-        known = ", ".join(_MODULES)
+    if name not in _PLUGINS:
+        known = ", ".join(_PLUGINS)
         raise BadRequest(f"error creating database object: plugin not found in the catalog: {name} (there are {known})")
-    plugin: Plugin = import_module(f"strongroom_node.engines.database.plugins.{module}").PLUGIN
+    module, attribute = _PLUGINS[name]
+    plugin: Plugin = getattr(import_module(f"strongroom_node.engines.database.plugins.{module}"), attribute)
     return plugin
 
 

@@ -1,0 +1,245 @@
+"""Split an operator's SQL into statements and find its placeholders, by the lexical rules of each database.
+
+Sources: https://www.postgresql.org/docs/current/sql-syntax-lexical.html,
+https://dev.mysql.com/doc/refman/8.4/en/comments.html, https://mariadb.com/kb/en/string-literals/.
+"""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from strongroom_node.sdk.errors import BadRequest
+
+NESTING_MAX: Final = 8
+"""Levels of dollar-quoted code. Each level is scanned once more, and real statements have two or three."""
+CONTEXT_CHARACTERS: Final = 256
+"""How much of the preceding code decides what a placeholder or a dollar quote means."""
+
+
+class StatementInvalid(BadRequest):
+    """The text cannot be parsed, or a value does not fit its placeholder."""
+
+
+@dataclass(frozen=True, slots=True)
+class Quoting:
+    """One kind of string or quoted identifier."""
+
+    body: re.Pattern[str]
+    """Matches up to the closing quote."""
+    has_escapes: bool
+    """Whether a backslash in a value must be doubled."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Dialect:
+    """The lexical rules of a database."""
+
+    identifier_quote: str
+    tokens: re.Pattern[str]
+    quotings: Mapping[str, Quoting]
+    """By the opening characters, in upper case."""
+    has_nested_comments: bool
+
+
+def _define_quoting(opening: str, *, escapes_quote: bool = False) -> tuple[str, Quoting]:
+    quote = opening[-1]
+    parts = [rf"[^{quote}\\]++", r"\\."] if escapes_quote else [f"[^{quote}]++"]
+    parts.append(quote * 2)
+    if opening == "E'":
+        parts.append(r"'[ \t\f]*+(?:--[^\n\r]*+)?[\n\r](?:\s|--[^\n\r]*+)*'")  # continued on the next line
+    body = re.compile(f"(?:{'|'.join(parts)})*", re.DOTALL)  # possessive groups are broken before Python 3.11.5
+    return opening, Quoting(body, has_escapes=escapes_quote or opening.startswith("U&"))
+
+
+_PLACEHOLDER: Final = re.compile(r"(?P<placeholder>\{\{ *+\.?[A-Za-z_][\w.-]*+ *+\}\})")
+_LETTER: Final = r"A-Za-z_\x80-\U0010ffff"
+_WORD_START: Final = rf"(?<![{_LETTER}0-9$])"
+
+POSTGRESQL: Final = Dialect(
+    '"',
+    re.compile(
+        rf"""{_PLACEHOLDER.pattern}|(?P<dollar>{_WORD_START}\$(?:[{_LETTER}][{_LETTER}0-9]*+)?\$)"""
+        rf"""|(?P<quote>{_WORD_START}(?:[eE]'|[uU]&['"])|['"])|(?P<line>--[^\n\r]*)|(?P<block>/\*)|(?P<end>;)"""
+    ),
+    dict([*map(_define_quoting, ("'", '"', "U&'", 'U&"')), _define_quoting("E'", escapes_quote=True)]),
+    has_nested_comments=True,
+)
+MYSQL: Final = Dialect(
+    "`",
+    re.compile(
+        rf"""{_PLACEHOLDER.pattern}|(?P<quote>['"`])|(?P<line>(?:#|--(?![^\x00-\x20\x7f]))[^\n]*)"""
+        r"|(?P<block>/\*(?!M?!))|(?P<end>;)"  # the server executes what is inside /*! */ and /*M! */
+    ),
+    dict([_define_quoting("`"), *(_define_quoting(quote, escapes_quote=True) for quote in "'\"")]),
+    has_nested_comments=False,
+)
+
+_COMMENT_MARK: Final = re.compile(r"/\*|\*/")
+_PASSWORD_CLAUSE: Final = re.compile(
+    r"""\b(?:PASSWORD|IDENTIFIED\s++(?:WITH\s++\S++\s++)?BY)\s*+(?:[(=]\s*+)?(?:E?'++|U&'|"|\$\w*+\$)\Z""",
+    re.IGNORECASE,
+)
+_ROLE_STATEMENT: Final = re.compile(r"\b(?:CREATE|ALTER)\s++(?:ROLE|USER|GROUP)\s++(?!MAPPING\b)", re.IGNORECASE)
+_BEFORE_CODE: Final = re.compile(r"\b(?:(?:DO|AS|LANGUAGE\s++\S++)\s*+\Z|EXECUTE\b)", re.IGNORECASE)
+_BEFORE_LITERAL: Final = re.compile(r"\b(?:PASSWORD|UNTIL|IS)\s*+\Z", re.IGNORECASE)
+_SQL_START: Final = re.compile(r"\s*+(?:CREATE|ALTER|DROP|GRANT|REVOKE|REASSIGN|SELECT|BEGIN|DO)\s", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class Placeholder:
+    """A `{{name}}`, with what is needed to write a value in its place."""
+
+    name: str
+    quote: str
+    """The enclosing quote character; `$` in a dollar-quoted literal, which has no escapes; empty outside quotes."""
+    has_escapes: bool
+    is_password: bool
+    """Whether it begins the string of a PASSWORD or IDENTIFIED BY clause."""
+    is_role_password: bool
+    """Whether it is the whole string of such a clause in CREATE ROLE or ALTER ROLE."""
+
+
+@dataclass(frozen=True, slots=True)
+class DollarQuoted:
+    """The content of a dollar-quoted string."""
+
+    tag: str
+    pieces: tuple["Piece", ...]
+
+
+Piece = str | Placeholder | DollarQuoted
+
+
+def split_statements(text: str, dialect: Dialect) -> list[tuple[str, tuple[Piece, ...]]]:
+    """Return each statement's beginning without comments, and its pieces. Raises StatementInvalid."""
+    scanner = _Scanner(text, dialect, depth=0)
+    scanner.scan()
+    scanner.end_statement()
+    return scanner.statements
+
+
+class _Scanner:
+    """Scans one text from left to right. Dollar-quoted code gets a scanner of its own, which accepts any text."""
+
+    def __init__(self, text: str, dialect: Dialect, *, depth: int) -> None:
+        self.statements: list[tuple[str, tuple[Piece, ...]]] = []
+        self._text = text
+        self._dialect = dialect
+        self._depth = depth
+        self._pieces: list[Piece] = []
+        self._head = self._tail = ""
+        """The first and the last code of the current statement."""
+
+    def scan(self) -> list[Piece]:
+        """Scan the whole text, and return the pieces after the last complete statement."""
+        position = 0
+        while token := self._dialect.tokens.search(self._text, position):
+            self._add_code(self._text[position : token.start()])
+            position = self._consume(token)
+        self._add_code(self._text[position:])
+        return self._pieces
+
+    def end_statement(self) -> None:
+        """Store the current statement unless it is blank."""
+        if any(not isinstance(piece, str) or piece.strip() for piece in self._pieces):
+            self.statements.append((self._head, tuple(self._pieces)))
+        self._pieces, self._head, self._tail = [], "", ""
+
+    def _consume(self, token: re.Match[str]) -> int:
+        """Add the construct that begins with a token, and return where it ends."""
+        match token.lastgroup:
+            case "quote":
+                return self._consume_quoted(token)
+            case "dollar":
+                return self._consume_dollar_quoted(token)
+            case "line" | "block":
+                end = token.end() if token.lastgroup == "line" else self._find_comment_end(token.end())
+                self._pieces.append(self._text[token.start() : end])
+                self._remember(" ")
+                return end
+            case "placeholder":
+                self._add_content(token[0], "", has_escapes=False)
+            case _ if self._depth:
+                self._pieces.append(";")
+                self._tail = ""
+            case _:
+                self.end_statement()
+        return token.end()
+
+    def _find_comment_end(self, start: int) -> int:
+        if not self._dialect.has_nested_comments:
+            end = self._text.find("*/", start)
+            return len(self._text) if end < 0 else end + 2
+        level = 1
+        for mark in _COMMENT_MARK.finditer(self._text, start):
+            level += 1 if mark[0] == "/*" else -1
+            if not level:
+                return mark.end()
+        return len(self._text)
+
+    def _consume_quoted(self, token: re.Match[str]) -> int:
+        quoting, quote = self._dialect.quotings[token[0].upper()], token[0][-1]
+        body = quoting.body.match(self._text, token.end())
+        end = body.end() if body else token.end()
+        if not self._text.startswith(quote, end):
+            return self._consume_unterminated(token)
+        self._add_code(token[0])
+        self._add_content(self._text[token.end() : end], quote, has_escapes=quoting.has_escapes)
+        self._add_code(quote)
+        return end + 1
+
+    def _consume_dollar_quoted(self, token: re.Match[str]) -> int:
+        tag = token[0]
+        end = self._text.find(tag, token.end())
+        if end < 0:
+            return self._consume_unterminated(token)
+        body, outer_pieces = self._text[token.end() : end], self._pieces
+        if self._is_code(body):
+            if self._depth == NESTING_MAX:
+                raise StatementInvalid(f"dollar quotes are nested more than {NESTING_MAX} deep")
+            self._pieces = _Scanner(body, self._dialect, depth=self._depth + 1).scan()
+        else:
+            self._pieces = []
+            self._remember(tag)
+            self._add_content(body, "$", has_escapes=False)
+        outer_pieces.append(DollarQuoted(tag, tuple(self._pieces)))
+        self._pieces = outer_pieces
+        self._remember(tag)
+        return end + len(tag)
+
+    def _is_code(self, body: str) -> bool:
+        """Return whether the server parses a dollar-quoted string again, so that quotes inside it count."""
+        if _PLACEHOLDER.fullmatch(body) or _BEFORE_LITERAL.search(self._tail):
+            return False
+        return bool(_BEFORE_CODE.search(self._tail) or _SQL_START.match(body))
+
+    def _consume_unterminated(self, token: re.Match[str]) -> int:
+        if not self._depth:
+            raise StatementInvalid(f"a text that begins with {token[0]} has no end")
+        # The code may be in another language, in which this character opens nothing.
+        self._add_content(self._text[token.start() :], token[0][-1], has_escapes=False)
+        return len(self._text)
+
+    def _add_content(self, content: str, quote: str, *, has_escapes: bool) -> None:
+        """Add the content of a string, with its placeholders."""
+        position = 0
+        for found in _PLACEHOLDER.finditer(content):
+            self._add_code(content[position : found.start()])
+            position = found.end()
+            is_password = self._tail.endswith(("'", '"', "$")) and bool(_PASSWORD_CLAUSE.search(self._tail))
+            is_whole = content[position : position + 1] in {"", "'"}
+            is_role_password = is_password and is_whole and bool(_ROLE_STATEMENT.search(self._tail))
+            self._pieces.append(Placeholder(found[0][2:-2], quote, has_escapes, is_password, is_role_password))
+            self._remember("?")
+        self._add_code(content[position:])
+
+    def _add_code(self, code: str) -> None:
+        if code:
+            self._pieces.append(code)
+            self._remember(code)
+
+    def _remember(self, code: str) -> None:
+        if len(self._head) < CONTEXT_CHARACTERS:
+            self._head = (self._head + code).lstrip()[:CONTEXT_CHARACTERS]
+        self._tail = (self._tail + code)[-CONTEXT_CHARACTERS:]

@@ -1,0 +1,209 @@
+"""Revoke PostgreSQL users, whatever they have created or are doing.
+
+The steps commit separately, so that a later failure restores no access:
+
+1. Disable the login, and revoke attributes, memberships and privileges.
+2. Terminate the sessions that could retain access.
+3. Drop the user. One that owns objects stays as their powerless owner, under a new name.
+
+Objects keep their owner because functions, views, rules and index expressions run with the owner's privileges. Even a
+shared role without privileges would give one revoked user's functions the tables of all the others.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any, Final, Protocol
+
+import structlog
+
+from strongroom_node.engines.database.plugins import postgresql_catalog as catalog
+from strongroom_node.engines.database.plugins.port import Removal, StatementRefused
+from strongroom_node.engines.database.plugins.postgresql_catalog import User
+from strongroom_node.engines.database.statements import quoted
+from strongroom_node.sdk.errors import RequestError, SystemAway, Unavailable
+
+SESSION_EXIT_SECONDS: Final = 2.0
+"""How long terminated sessions get to drop their temporary objects and exit."""
+POLL_INTERVAL_SECONDS: Final = 0.01
+LOCK_TIMEOUTS_MAX: Final = 2
+"""After this many lock timeouts, a step skips its remaining statements: other requests wait for the session."""
+NAME_BYTES_MAX: Final = 63
+GRANT_OPTIONS_VERSION: Final = 16
+"""From this version on, each membership has its own grantor and INHERIT option."""
+
+_log = structlog.get_logger("database")
+
+
+class Transactions(Protocol):
+    """A session that always has an open transaction, with a safe search path and a short lock timeout."""
+
+    version: int
+    """The server's major version."""
+
+    async def query(self, text: str, *arguments: Any) -> list[Any]:
+        """Return the rows of a query."""
+
+    async def finish(self, statements: Sequence[str], ending: str = "COMMIT") -> None:
+        """Run statements, end the transaction and begin the next. An error rolls the transaction back."""
+
+
+class Revocation:
+    """Revokes a batch of users. A failure for one user does not spare the others."""
+
+    def __init__(self, session: Transactions, removals: Sequence[Removal]) -> None:
+        """Prepare to revoke the users of `removals`, ignoring the operator's statements."""
+        self._session = session
+        self._removals = {removal.change.username: removal for removal in removals}
+
+    async def run(self) -> None:
+        """Lock the users out, then drop them. Raises StatementRefused or Unavailable if one is left to retry."""
+        error = await self._revoke(ends_all_sessions=False)
+        if error is not None and await self._end_sessions(await self._load_users()):
+            error = await self._revoke(ends_all_sessions=True)  # an open transaction may have blocked the drop
+        if error is not None:
+            raise error
+
+    async def _revoke(self, *, ends_all_sessions: bool) -> RequestError | None:
+        users, lockout_error = await self.lock_out(ends_all_sessions=ends_all_sessions)
+        scripts = [await self._plan_for_owner(user) if user.owns_objects else self._plan_drop(user) for user in users]
+        error = await self._apply(scripts)
+        if error is None or lockout_error is None:
+            return error
+        return type(error)("; ".join(dict.fromkeys([*error.messages, *lockout_error.messages])))
+
+    async def lock_out(self, *, ends_all_sessions: bool = True) -> tuple[list[User], RequestError | None]:
+        """Run steps 1 and 2 as far as possible. Return the users' state afterwards, and the first error."""
+        before = await self._load_users()
+        if any(user.is_connection_user for user in before):
+            raise StatementRefused("the connection's own user cannot be revoked through that connection")
+        error = await self._revoke_access(before, as_grantor=False)
+        users = await self._load_users()
+        if not all(user.is_powerless for user in users):
+            if error is not None:
+                await self._signal_sessions(users)  # their open transactions may hold the locks
+            error = await self._revoke_access(users, as_grantor=True)
+            users = await self._load_users()
+        # A session keeps the role that it chose with SET ROLE, even after its user is dropped. A user that cannot log
+        # in may have lost its memberships in an earlier attempt.
+        unsafe = {user.oid for user in before if user.has_memberships or user.attribute_resets or not user.can_log_in}
+        unsafe |= {user.oid for user in users if user.has_dependents or not user.is_powerless}
+        unsafe |= {user.oid for user in users if ends_all_sessions or self._removals[user.name].ends_sessions}
+        if await self._end_sessions([user for user in users if user.oid in unsafe]):
+            users = await self._load_users()
+        return users, error
+
+    async def _load_users(self) -> list[User]:
+        return [User(*row) for row in await self._session.query(catalog.USERS, list(self._removals))]
+
+    async def _revoke_access(self, users: Sequence[User], *, as_grantor: bool) -> RequestError | None:
+        """Run step 1. REVOKE removes only the grants of the role that runs it, or of the owner for a superuser."""
+        session, oids = self._session, [user.oid for user in users]
+        statements = [f"ALTER ROLE {_name(user)} NOLOGIN PASSWORD NULL" for user in users if user.can_log_in]
+        statements += [f"ALTER ROLE {_name(user)} {user.attribute_resets}" for user in users if user.attribute_resets]
+        if any(user.has_memberships for user in users):
+            rows = await session.query(catalog.MEMBERSHIP_REVOCATIONS, oids, session.version >= GRANT_OPTIONS_VERSION)
+            statements += [statement for (statement,) in rows]
+        if any(user.may_have_privileges for user in users):
+            for statement, grantor in await session.query(catalog.build_privileges_query(session.version), oids):
+                statements.append(statement)
+                if as_grantor:
+                    statements.append(f"SET LOCAL ROLE {grantor}; {statement}; RESET ROLE")
+        return await self._apply(statements)
+
+    async def _apply(self, scripts: Sequence[str]) -> RequestError | None:
+        """Commit scripts together or, if that fails, each that succeeds alone. Return the first error."""
+        error = await self._try(scripts) if scripts else None
+        if error is None or len(scripts) == 1:
+            return error
+        errors: list[RequestError] = []
+        for script in scripts:
+            if error := await self._try([script]):
+                errors.append(error)
+                if sum(isinstance(each, Unavailable) for each in errors) == LOCK_TIMEOUTS_MAX:
+                    break
+        return errors[0] if errors else None
+
+    async def _try(self, statements: Sequence[str], ending: str = "COMMIT") -> RequestError | None:
+        try:
+            await self._session.finish(statements, ending)
+        except SystemAway:
+            raise
+        except (StatementRefused, Unavailable) as error:
+            return error
+        return None
+
+    # --- sessions
+
+    async def _end_sessions(self, users: Sequence[User]) -> bool:
+        """Terminate the users' sessions and wait until they are gone. Return whether there were any."""
+        loop = asyncio.get_running_loop()
+        deadline, had_sessions = loop.time() + SESSION_EXIT_SECONDS, False
+        while users := await self._find_connected(users):
+            if had_sessions and loop.time() > deadline:
+                raise Unavailable(f"a session of {users[0].name} was terminated and has not exited yet")
+            had_sessions = True
+            if error := await self._signal_sessions(users):
+                raise type(error)(
+                    f"cannot terminate a revoked user's session: {'; '.join(error.messages)}; "
+                    "grant pg_signal_backend to the connection's user"
+                )
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)
+        return had_sessions
+
+    async def _find_connected(self, users: Sequence[User]) -> list[User]:
+        rows = await self._session.query(catalog.CONNECTED_USERS, [user.oid for user in users]) if users else []
+        connected = {oid for (oid,) in rows}
+        return [user for user in users if user.oid in connected]
+
+    async def _signal_sessions(self, users: Sequence[User]) -> RequestError | None:
+        first_error = None
+        for user in users:
+            terminate = f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = {user.oid}"  # noqa: S608
+            # The rollback undoes the membership, but not the signal.
+            error = await self._try([terminate if user.can_be_signalled else _run_as(user, terminate)], "ROLLBACK")
+            first_error = first_error or error
+        return first_error
+
+    # --- step 3
+
+    def _plan_drop(self, user: User) -> str:
+        """Return the script that drops a user without objects. DROP OWNED removes default privileges and the like."""
+        drop_role, drop_owned = f"DROP ROLE {_name(user)}", f"DROP OWNED BY {_name(user)}"
+        if not user.has_dependents:
+            return drop_role
+        return f"{drop_owned if user.is_inherited else _run_as(user, drop_owned)}; {drop_role}"
+
+    async def _plan_for_owner(self, user: User) -> str:
+        """Return the script that reassigns a user's objects, or else renames the user."""
+        if new_owner := self._removals[user.name].reassign_to:
+            rows = await self._session.query(catalog.NEW_OWNER, new_owner)
+            is_administrator, is_inherited = rows[0] if rows else (False, True)  # the server reports a missing role
+            if not is_administrator:
+                return self._plan_reassignment(user, quoted(new_owner, '"'), is_inherited=is_inherited)
+            _log.warning("objects not reassigned to an administrator", user=user.name, reassign_to=new_owner)
+        prefix = f"revoked-{user.oid}-"
+        if user.name.startswith(prefix) or not user.is_powerless:
+            return f"DROP ROLE {_name(user)}"  # fails, with the server's list of what is left
+        new_name = (prefix + user.name).encode()[:NAME_BYTES_MAX].decode(errors="ignore")
+        _log.warning("revoked user owns objects and is kept without privileges", user=user.name, new_name=new_name)
+        return f"ALTER ROLE {_name(user)} RENAME TO " + quoted(new_name, '"')
+
+    def _plan_reassignment(self, user: User, new_owner: str, *, is_inherited: bool) -> str:
+        """REASSIGN OWNED needs both owners' privileges, which a NOINHERIT administrator has only as the new owner."""
+        name = _name(user)
+        option = " WITH INHERIT TRUE" if self._session.version >= GRANT_OPTIONS_VERSION else ""
+        if not is_inherited:
+            preparation = f"GRANT {name} TO {new_owner}{option}; SET LOCAL ROLE {new_owner}; "
+        else:
+            preparation = "" if user.is_inherited else f"GRANT {name} TO CURRENT_USER{option}; "
+        reassignment = f"REASSIGN OWNED BY {name} TO {new_owner}; DROP OWNED BY {name}"
+        return f"{preparation}{reassignment}; RESET ROLE; DROP ROLE {name}"
+
+
+def _name(user: User) -> str:
+    return quoted(user.name, '"')
+
+
+def _run_as(user: User, statement: str) -> str:
+    """Wrap a statement so that it runs as a user. Unlike inheritance, this works for a NOINHERIT administrator."""
+    return f"GRANT {_name(user)} TO CURRENT_USER; SET LOCAL ROLE {_name(user)}; {statement}; RESET ROLE"

@@ -1,0 +1,262 @@
+"""Revocation on PostgreSQL: nothing gains privileges, access ends even if the drop fails, and no data is lost."""
+
+from contextlib import ExitStack, closing
+
+import psycopg2
+import pytest
+from psycopg2.errors import InsufficientPrivilege
+from support.postgres import ADMIN, ADMIN_PASSWORD, running_postgres
+
+from strongroom_node.sdk.errors import NotFound
+
+from .conftest import connect, running_house
+
+CREATE = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'; "
+READER = CREATE + 'GRANT SELECT ON orders TO "{{name}}"; '
+MEMBER = CREATE + 'GRANT shop TO "{{name}}"; '
+ATTRIBUTES = {"superuser": "SUPERUSER", "createrole": "CREATEROLE", "noinherit": "CREATEROLE NOINHERIT"}
+# Only `keeper`, the connection's user, may read `payroll`.
+SCHEMA = """
+CREATE ROLE keeper LOGIN PASSWORD 'keeper' {attributes};
+GRANT ALL ON SCHEMA public TO PUBLIC;
+SET ROLE keeper;
+CREATE ROLE shop;
+CREATE TABLE orders AS SELECT 'order' AS item;
+CREATE TABLE payroll AS SELECT 'salary' AS item;
+GRANT SELECT ON orders TO shop;
+RESET ROLE;
+"""
+
+
+class Scene:
+    """A node and a PostgreSQL, with sessions that close when the test ends."""
+
+    def __init__(self, node, server, stack):
+        self.node, self.server, self._stack = node, server, stack
+        self.admin = self.log_in(ADMIN, ADMIN_PASSWORD)
+
+    def log_in(self, username, password, database="app"):
+        """Return a function that runs statements in a new session."""
+        session = psycopg2.connect(
+            host="127.0.0.1", port=self.server.port, dbname=database, user=username, password=password
+        )
+        self._stack.enter_context(closing(session)).autocommit = True
+
+        def run(statement):
+            with session.cursor() as cursor:
+                cursor.execute(statement)
+                return cursor.fetchall() if cursor.description else []
+
+        return run
+
+    async def lease(self, statements=READER, role="app", **fields):
+        await self.node.ask("update", f"database/roles/{role}", db_name="pg", creation_statements=statements, **fields)
+        return await self.node.ask("read", f"database/creds/{role}")
+
+    async def revoke(self, lease):
+        await self.node.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+
+    async def fail_to_revoke(self, lease):
+        return str(await self.node.refusal("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True))
+
+    def exists(self, lease):
+        return bool(self.admin(f"SELECT 1 FROM pg_roles WHERE rolname LIKE '%{lease.data['username'][:40]}%'"))
+
+    def assert_locked_out(self, lease, *sessions):
+        with pytest.raises(psycopg2.OperationalError):
+            self.log_in(**lease.data)
+        for session in sessions:
+            with pytest.raises(psycopg2.Error):
+                session("SELECT * FROM orders")
+        privileged = "rolname ~ '^(v|revoked)-' AND NOT rolcanlogin AND has_table_privilege(oid, 'orders', 'SELECT')"
+        assert self.admin(f"SELECT rolname FROM pg_roles WHERE {privileged}") == []
+
+
+@pytest.fixture(params=["superuser", "createrole"])
+def administrator(request):
+    return request.param
+
+
+@pytest.fixture
+async def scene(administrator):
+    with running_postgres() as server, ExitStack() as stack:
+        async with running_house() as node:
+            scene = Scene(node, server, stack)
+            scene.admin(SCHEMA.format(attributes=ATTRIBUTES[administrator]))
+            await connect(node, server.address, username="keeper", password="keeper")
+            yield scene
+
+
+async def test_nothing_that_a_user_creates_gains_privileges(scene):
+    attacker, accomplice, victim = [await scene.lease(MEMBER) for _ in range(3)]
+    scene.log_in(**victim.data)("CREATE TABLE diary AS SELECT 'private' AS item")
+    session = scene.log_in(**attacker.data)
+    definer = "RETURNS text SECURITY DEFINER LANGUAGE plpgsql AS"
+    session(f"""
+        CREATE FUNCTION peek(t text) {definer} 'DECLARE r text; BEGIN EXECUTE ''TABLE '' || t INTO r; RETURN r; END';
+        CREATE FUNCTION pg_temp.who() {definer} 'BEGIN RETURN current_user; END';
+        CREATE VIEW window_view AS TABLE payroll;
+        CREATE TABLE ruled (item text);
+        CREATE RULE leak AS ON INSERT TO ruled DO INSTEAD SELECT * FROM payroll;
+        CREATE TABLE triggered (item text);
+        CREATE FUNCTION fire() RETURNS trigger SECURITY DEFINER LANGUAGE plpgsql
+            AS 'BEGIN SELECT item INTO NEW.item FROM payroll; RETURN NEW; END';
+        CREATE TRIGGER fire BEFORE INSERT ON triggered FOR EACH ROW EXECUTE FUNCTION fire();
+        GRANT ALL ON window_view, ruled, triggered TO PUBLIC;
+        ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC;
+        SELECT lo_from_bytea(4242, 'blob')""")
+    await scene.revoke(victim)
+    await scene.revoke(attacker)
+
+    scene.assert_locked_out(attacker, session)
+    assert scene.admin("SELECT 1 FROM pg_proc WHERE proname = 'who'") == []
+    other = scene.log_in(**accomplice.data)
+    attempts = [f"SELECT peek('{table}')" for table in ("payroll", "orders", "diary")]
+    attempts += ["TABLE window_view", "INSERT INTO ruled VALUES ('')", "INSERT INTO triggered VALUES ('')"]
+    scene.log_in("keeper", "keeper")("CREATE TABLE later (item text)")
+    for attempt in [*attempts, "TABLE later"]:
+        with pytest.raises(InsufficientPrivilege):
+            other(attempt)
+    assert scene.admin("SELECT item, encode(lo_get(4242), 'escape') FROM diary") == [("private", "blob")]
+
+
+async def test_a_kept_owner_has_no_privilege_of_any_kind(scene):
+    scene.admin("""
+        GRANT CREATE ON DATABASE app TO keeper WITH GRANT OPTION; ALTER ROLE keeper CREATEDB; SET ROLE keeper;
+        CREATE SCHEMA "Odd.Name"; CREATE SEQUENCE "Odd.Name".counter; CREATE TYPE mood AS ENUM ('ok');
+        CREATE PROCEDURE tidy(int) LANGUAGE sql AS ''; SELECT lo_create(7); RESET ROLE""")
+    objects = [
+        "DATABASE app",
+        'SCHEMA "Odd.Name"',
+        '"Odd.Name".counter',
+        "TYPE mood",
+        "PROCEDURE tidy",
+        "LARGE OBJECT 7",
+    ]
+    grants = [f"GRANT ALL ON {name}" for name in objects] + ["GRANT SELECT (item) ON payroll", "GRANT shop"]
+    grants += [f"ALTER DEFAULT PRIVILEGES {scope} GRANT SELECT ON TABLES" for scope in ("", "IN SCHEMA public")]
+    statements = "".join(grant + ' TO "{{name}}"; ' for grant in grants)
+    lease = await scene.lease(READER + statements + 'ALTER ROLE "{{name}}" CREATEDB CREATEROLE')
+    scene.log_in(**lease.data)("CREATE TABLE kept AS SELECT 1")
+    await scene.revoke(lease)
+
+    [(oid, name, *attributes)] = scene.admin(
+        "SELECT oid, rolname, rolcanlogin, rolcreatedb, rolcreaterole, rolpassword FROM pg_authid "
+        "WHERE oid = (SELECT relowner FROM pg_class WHERE relname = 'kept')"
+    )
+    assert name.startswith(f"revoked-{oid}-v-")
+    assert attributes == [False, False, False, None]
+    assert scene.admin(f"SELECT DISTINCT deptype FROM pg_shdepend WHERE refobjid = {oid}") == [("o",)]
+    assert scene.admin(f"SELECT 1 FROM pg_auth_members WHERE member = {oid}") == []
+    assert (await scene.node.ask("list", "database/unleased/pg")).data["keys"] == [name]
+    assert "owner of table" in str(await scene.node.refusal("delete", f"database/unleased/pg/{name}"))
+    scene.admin("DROP TABLE kept")
+    await scene.node.ask("delete", f"database/unleased/pg/{name}")
+    assert isinstance(await scene.node.refusal("list", "database/unleased/pg"), NotFound)
+
+
+async def test_no_function_of_a_user_shadows_a_built_in(scene):
+    attacker = await scene.lease()
+    trap = "LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''shadowed''; END'"
+    signatures = ["shobj_description(oid, text)", "pg_get_userbyid(oid)", "current_setting(text)", "format(text, name)"]
+    session = scene.log_in(**attacker.data)
+    for signature in signatures:
+        session(f"CREATE FUNCTION public.{signature} RETURNS text {trap}")
+    session(f"CREATE FUNCTION public.starts_with(text, text) RETURNS bool {trap}")
+    session(f"CREATE FUNCTION public.equal(oid, regclass) RETURNS bool {trap}")
+    session("CREATE OPERATOR public.= (LEFTARG = oid, RIGHTARG = regclass, FUNCTION = public.equal)")
+    scene.admin("ALTER ROLE keeper SET search_path = public, pg_catalog")
+    await scene.node.ask("update", "database/reset/pg")
+    await scene.revoke(await scene.lease(READER + 'GRANT shop TO "{{name}}"'))
+    custom = await scene.lease(revocation_statements='REVOKE ALL ON orders FROM "{{name}}"; DROP ROLE "{{name}}"')
+    await scene.revoke(custom)  # `orders` is resolved through the operator's search path
+    assert not scene.exists(custom)
+    assert isinstance(await scene.node.refusal("list", "database/unleased/pg"), NotFound)
+
+
+async def test_a_user_that_cannot_be_dropped_is_locked_out(scene):
+    lease = await scene.lease(READER + 'GRANT shop TO "{{name}}"')
+    session = scene.log_in(**lease.data)
+    scene.log_in(**lease.data, database="postgres")("SELECT lo_create(7)")
+    assert "1 object in database postgres" in await scene.fail_to_revoke(lease)
+    scene.assert_locked_out(lease, session)
+    scene.log_in(ADMIN, ADMIN_PASSWORD, "postgres")("SELECT lo_unlink(7)")
+    await scene.revoke(lease)
+    assert not scene.exists(lease)
+
+
+async def test_open_sessions_neither_block_a_revocation_nor_keep_access(scene):
+    for statement in (
+        "CREATE TEMP TABLE scratch (); COMMIT; BEGIN; LOCK scratch",
+        "BEGIN; ALTER ROLE CURRENT_USER PASSWORD 'mine'",
+        "BEGIN; GRANT SELECT ON orders TO PUBLIC",
+        "BEGIN; CREATE TABLE uncommitted ()",
+        "SET ROLE shop",
+        "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC",
+    ):
+        lease = await scene.lease(READER + 'GRANT shop TO "{{name}}"' if "shop" in statement else READER)
+        session = scene.log_in(**lease.data)
+        session(statement)
+        await scene.revoke(lease)
+        scene.assert_locked_out(lease, session)
+        assert not scene.exists(lease), statement
+
+
+async def test_a_user_is_locked_out_if_the_operators_statements_fail(scene):
+    lease = await scene.lease(revocation_statements='DROP ROLE "{{name}}"; SELECT no_such_function()')
+    session = scene.log_in(**lease.data)
+    assert "SQLSTATE" in await scene.fail_to_revoke(lease)
+    scene.assert_locked_out(lease, session)
+
+
+@pytest.mark.parametrize("administrator", ATTRIBUTES)
+async def test_every_kind_of_administrator_drops_every_kind_of_user(scene):
+    scene.admin("CREATE ROLE sales; GRANT sales TO keeper; CREATE TABLE leads (); ALTER TABLE leads OWNER TO sales")
+    scene.admin("GRANT keeper TO shop")
+    for statements in (
+        CREATE,
+        MEMBER,  # through `shop`, a member of the administrator
+        CREATE + 'SET ROLE sales; GRANT SELECT ON leads TO "{{name}}"',
+        READER + 'CREATE POLICY mine ON orders TO "{{name}}" USING (true)',
+    ):
+        lease = await scene.lease(statements)
+        scene.log_in(**lease.data)("CREATE TEMP TABLE scratch ()")
+        await scene.revoke(lease)
+        assert not scene.exists(lease), statements
+
+
+@pytest.mark.parametrize("administrator", ATTRIBUTES)
+async def test_objects_are_reassigned_on_request_but_never_to_an_administrator(scene):
+    scene.admin("CREATE ROLE heir; GRANT heir TO keeper")
+    for new_owner, expected in (("heir", "heir"), ("keeper", "revoked-"), (ADMIN, "revoked-")):
+        lease = await scene.lease(reassign_to=new_owner)
+        scene.log_in(**lease.data)(f"CREATE TABLE for_{new_owner} AS SELECT 1")
+        await scene.revoke(lease)
+        [(owner,)] = scene.admin(f"SELECT tableowner FROM pg_tables WHERE tablename = 'for_{new_owner}'")
+        assert owner.startswith(expected)
+        assert scene.exists(lease) is (expected != "heir")
+
+
+@pytest.mark.parametrize("administrator", ["createrole"])
+async def test_session_state_does_not_reach_the_next_operation(scene):
+    scene.log_in("keeper", "keeper")("GRANT shop TO keeper")
+    for leak in ("SET ROLE shop", "SET search_path = nowhere", "CREATE TEMP TABLE orders ()"):
+        revocation = 'DROP ROLE "{{name}}"; ' + leak
+        leaky = [await scene.lease(CREATE + leak, "leaky", revocation_statements=revocation) for _ in range(2)]
+        await scene.node.ask("update", "sys/leases/revoke-prefix/database/creds/leaky", sync=True)
+        assert not any(map(scene.exists, leaky))
+        await scene.node.ask("update", "database/roles/leaky", creation_statements=f"{leak}; COMMIT; SELECT 1/0")
+        assert "division by zero" in str(await scene.node.refusal("read", "database/creds/leaky"))
+        assert scene.log_in(**(await scene.lease()).data)("TABLE orders") == [("order",)]
+
+
+@pytest.mark.parametrize("administrator", ["superuser"])
+async def test_a_user_that_is_missing_on_another_server_is_not_revoked(scene, postgres):
+    first, second = await scene.lease(), await scene.lease()
+    await connect(scene.node, postgres.address)
+    assert f"write moved_from={scene.server.address}" in await scene.fail_to_revoke(first)
+    await connect(scene.node, scene.server.address)
+    await scene.revoke(first)
+    assert not scene.exists(first)
+    assert await connect(scene.node, postgres.address, moved_from=scene.server.address) is None
+    await scene.revoke(second)
