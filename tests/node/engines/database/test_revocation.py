@@ -212,10 +212,13 @@ async def test_a_user_is_locked_out_if_the_operators_statements_fail(scene):
 @pytest.mark.parametrize("administrator", ATTRIBUTES)
 async def test_every_kind_of_administrator_drops_every_kind_of_user(scene):
     scene.admin("CREATE ROLE sales; GRANT sales TO keeper; CREATE TABLE leads (); ALTER TABLE leads OWNER TO sales")
-    scene.admin("GRANT keeper TO shop")
+    has_cycles = scene.admin("SELECT current_setting('server_version_num')::int < 160000") == [(True,)]
+    if has_cycles:  # later versions make a creator a member of its roles, and so forbid this
+        scene.admin("GRANT keeper TO shop")
     for statements in (
         CREATE,
-        MEMBER,  # through `shop`, a member of the administrator
+        MEMBER,
+        CREATE + 'GRANT keeper TO "{{name}}"' if has_cycles else READER,
         CREATE + 'SET ROLE sales; GRANT SELECT ON leads TO "{{name}}"',
         READER + 'CREATE POLICY mine ON orders TO "{{name}}" USING (true)',
     ):
@@ -245,8 +248,10 @@ async def test_session_state_does_not_reach_the_next_operation(scene):
         leaky = [await scene.lease(CREATE + leak, "leaky", revocation_statements=revocation) for _ in range(2)]
         await scene.node.ask("update", "sys/leases/revoke-prefix/database/creds/leaky", sync=True)
         assert not any(map(scene.exists, leaky))
-        await scene.node.ask("update", "database/roles/leaky", creation_statements=f"{leak}; COMMIT; SELECT 1/0")
-        assert "division by zero" in str(await scene.node.refusal("read", "database/creds/leaky"))
+        await scene.node.ask(
+            "update", "database/roles/bad", db_name="pg", creation_statements=f"{leak}; COMMIT; SELECT 1/0"
+        )
+        assert "division by zero" in str(await scene.node.refusal("read", "database/creds/bad"))
         assert scene.log_in(**(await scene.lease()).data)("TABLE orders") == [("order",)]
 
 
