@@ -183,7 +183,7 @@ class Core:
         self.duties.start("expiration", parts.expiration.run)
         self.duties.start("maintenance", self._maintain)
         self.duties.start("periodic", self.periodic.run)
-        self.duties.start("seal", self.keeper.tend)
+        self.duties.start("seal", self.keeper.tend_when_elected)
         for name, loop in self.cluster.duties().items():
             self.duties.start(name, loop)
 

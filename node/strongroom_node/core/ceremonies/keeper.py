@@ -25,6 +25,7 @@ from strongroom_node.core.ceremonies.unsealing import Newcomer, Unsealing
 from strongroom_node.sdk.errors import BadRequest, Internal
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive, RootKeyInvalid
+from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import decode_share
 
@@ -145,6 +146,13 @@ class Keeper:
         Raises StorageError.
         """
         await self.custody.alone(self._tend)
+
+    async def tend_when_elected(self) -> None:
+        """Run `tend` on a node that became active. If the seal fails, the seal watch retries at its own interval."""
+        try:
+            await self.tend()
+        except SealError as error:
+            log.warning("stored keys were not wrapped anew", kind=self.custody.seal.kind, reason=str(error))
 
     async def init(self, body: InitBody) -> dict[str, Any]:
         """Make the first keys and a root token. With shares the node is sealed afterwards, as in Vault."""

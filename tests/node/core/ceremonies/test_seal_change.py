@@ -278,6 +278,15 @@ async def test_the_verifier_stays_current(node, old_kms, event):
     assert (await change_seal(node, NEW_SEALS["static"]()))[0]["complete"]
 
 
+async def test_an_upgraded_node_that_is_elected_during_an_outage_adds_the_verifier_later(node, old_kms):
+    await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})
+    await node.keeper.tend_when_elected()
+    assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is None
+    old_kms.failure = None
+    await node.keeper.watch.look()
+    assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is not None
+
+
 async def test_a_planted_verifier_is_not_trusted(node):
     barrier, planted_key = node.store.barrier, b"p" * 32
     planted = build_verifier(b"g" * 32, barrier.get_plain(RECOVERY_KEY_PATH), planted_key)
