@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 
 from strongroom_node.hcl import HCLError, Kind, ListValue, Literal, ObjectValue, Value, plain_value
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.sizes import parse_size
 
 Network: TypeAlias = IPv4Network | IPv6Network
 
@@ -19,7 +20,6 @@ _FALSE: Final = frozenset({"0", "f", "false", "no", "off", ""})
 _WHOLE: Final = re.compile(r"[+-]?[0-9]{1,18}\Z")
 _STATUS: Final = re.compile(r"default|[1-5](xx|[0-9]{2})\Z")
 _HEADER: Final = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+\Z")
-_SIZES: Final = {"": 1, "b": 1, "kb": 10**3, "mb": 10**6, "gb": 10**9, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30}
 
 
 def _scalar(name: str, value: Value, wanted: str) -> Literal:
@@ -57,10 +57,10 @@ def whole(name: str, value: Value) -> int:
 def size(name: str, value: Value) -> int:
     """Bytes: a whole number, or one with a unit such as `10mib`."""
     literal = _scalar(name, value, "a size in bytes")
-    found = re.fullmatch(r"([+-]?[0-9]{1,15})\s*([a-zA-Z]*)", literal.text.strip())
-    if found is None or found[2].lower() not in _SIZES:
+    count = parse_size(literal.text)
+    if count is None:
         raise HCLError(literal.position, f"{name} must be a size in bytes")
-    return int(found[1]) * _SIZES[found[2].lower()]
+    return count
 
 
 def duration(name: str, value: Value) -> float:

@@ -10,6 +10,7 @@ import msgspec
 
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.sizes import parse_size
 from strongroom_node.sdk.spelling import folded
 
 LENGTH_MAX: Final = 1 << 20
@@ -150,6 +151,20 @@ class Int(Field):
         if not -(1 << 63) <= number < 1 << 63:
             raise FieldInvalid("number out of range")
         return number
+
+
+class ByteSize(Int):
+    """A number of bytes, which a string may give with a unit: `10GB`, `512MiB`."""
+
+    __slots__ = ()
+
+    def coerce(self, value: Any) -> Any:
+        """Return the number of bytes."""
+        count = parse_size(value) if isinstance(value, str) else None
+        try:
+            return Int.coerce(self, value if count is None else count)
+        except FieldInvalid as error:
+            raise FieldInvalid("expected a number of bytes, or a size such as 10GB or 512MiB") from error
 
 
 class Number(Field):

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Any
 
 from strongroom_node.ha.auto_snapshots import AutoSnapshots, next_start
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Duration, Int, Text
+from strongroom_node.sdk.fields import ByteSize, Duration, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -92,7 +92,7 @@ PATHS = (
             "path_prefix": Text("Folder for the files: below snapshots/ in the storage folder, or an allowed one."),
             "file_prefix": Text("What the names of the files begin with."),
             "storage_type": Text("Where snapshots go: local."),
-            "local_max_space": Int("How many bytes all snapshots of the schedule may take."),
+            "local_max_space": ByteSize("Total size of the schedule's snapshots: bytes, or a size such as 10GB."),
         },
         read=read_config,
         update=write_config,

@@ -295,3 +295,12 @@ async def test_it_takes_sudo(node):
     token = (await node.ask("update", "auth/token/create", policies=["p"])).auth.client_token
     for operation, path in (("update", "config/a"), ("read", "config/a"), ("read", "status/a"), ("list", "config")):
         assert isinstance(await node.refusal(operation, f"{AUTO}/{path}", token=token), PolicyDenied)
+
+
+async def test_the_space_may_have_a_unit(node):
+    path = f"{AUTO}/config/daily"
+    for text, count in (("10GB", 10**10), ("512 MiB", 512 << 20), ("4096", 4096)):
+        await configured(node, local_max_space=text)
+        assert (await node.ask("read", path)).data["local_max_space"] == count
+    error = await node.refusal("update", path, local_max_space="much")
+    assert "a size such as 10GB" in error.messages[0]
