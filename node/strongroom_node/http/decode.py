@@ -1,6 +1,7 @@
 """From a complete HTTP message to the `Request` that the core answers. Linear work, nothing trusted."""
 
 import re
+from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import unquote_to_bytes
 
@@ -20,6 +21,9 @@ from strongroom_storage.crypto.entropy import UUIDSource
 PATH_BYTES_MAX: Final = 4096
 """Of the decoded path. Storage keys end at 500 bytes; certificates in OCSP paths are the longest of the rest."""
 SEGMENTS_MAX: Final = 128
+SNAPSHOT_PARAMETERS: Final = frozenset({"read_snapshot_id", "recover_snapshot_id"})
+SNAPSHOT_HEADERS: Final = frozenset({"X-Vault-Recover-Snapshot-Id", "X-Vault-Recover-Source-Path"})
+"""Vault Enterprise takes these on many paths. Ignoring one would read or overwrite live data in place of a backup's."""
 
 _WRITES: Final = {"POST": Operation.UPDATE, "PUT": Operation.UPDATE, "PATCH": Operation.PATCH}
 _BODILESS: Final = {
@@ -88,6 +92,7 @@ def read_query(query: str) -> dict[str, Any]:
 
 def read_sender(headers: CIMultiDictProxy[str]) -> Sender:
     """Who asks, where, and how the answer is to be wrapped. Raises WireError 400."""
+    _reject_snapshot_access(SNAPSHOT_HEADERS, headers)
     namespace = headers.get("X-Vault-Namespace", "").strip("/")
     wrap = headers.get("X-Vault-Wrap-TTL")
     return Sender(
@@ -96,6 +101,12 @@ def read_sender(headers: CIMultiDictProxy[str]) -> Sender:
         0.0 if wrap is None else _wrap_ttl(wrap),
         "" if wrap is None else headers.get("X-Vault-Wrap-Format", ""),
     )
+
+
+def _reject_snapshot_access(names: frozenset[str], values: Mapping[str, Any]) -> None:
+    for name in names:
+        if values.get(name):
+            raise WireError(400, f"{name} is not supported: restore the snapshot on another cluster to read it")
 
 
 def token_of(headers: CIMultiDictProxy[str]) -> str:
@@ -116,6 +127,8 @@ def read_request(
     headers = head.headers
     method = head.method
     fields = read_query(query)
+    if fields:
+        _reject_snapshot_access(SNAPSHOT_PARAMETERS, fields)
     unread = None
     operation = _WRITES.get(method)
     if operation is not None:

@@ -11,6 +11,7 @@ from xml.etree import ElementTree as ET
 from strongroom_node.sdk import web
 from strongroom_node.sdk.aws_partitions import address_of, partition_of
 from strongroom_node.sdk.aws_signature import AWSKeys, signed
+from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.fields import Field, Ignored, Unsupported
 from strongroom_node.sdk.system import SystemView
@@ -30,14 +31,9 @@ RETRY_DELAY_SECONDS: Final = 0.25
 RETRIES_MAX: Final = 5
 """Five delays add up to 7.75 s, while a client waits."""
 
-_NO_SCHEDULE: Final = "scheduled rotation is a feature of Vault Enterprise; call config/rotate-root on a schedule"
 _NO_FEDERATION: Final = "workload identity is a feature of Vault Enterprise; omit access_key to use the node's keys"
 ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
-    "disable_automated_rotation": Ignored(_NO_SCHEDULE, default=False),
-    "rotation_period": Ignored(_NO_SCHEDULE, default=0),
-    "rotation_policy": Ignored(_NO_SCHEDULE, default=""),
-    "rotation_schedule": Ignored(_NO_SCHEDULE, default=""),
-    "rotation_window": Ignored(_NO_SCHEDULE, default=0),
+    **SCHEDULED_ROTATION_FIELDS,
     "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would act as another principal
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
     "role_arn": Ignored(_NO_FEDERATION, default=""),

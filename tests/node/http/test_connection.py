@@ -467,3 +467,13 @@ async def test_a_body_counts_against_the_budget_until_its_request_is_handled_and
         assert (await client.reply()).status == 204
         assert node.listener.body_bytes == 0
         assert (await node.connection())._messages.body == b""
+
+
+@pytest.mark.parametrize(("method", "name"), [("GET", "read_snapshot_id"), ("POST", "recover_snapshot_id")])
+async def test_a_request_for_a_loaded_snapshot_never_reaches_live_data(method, name):
+    async with edge() as node:
+        client = await node.connect()
+        reply = await client.ask(message(method, f"/v1/kv/a?{name}=1"))
+        assert (reply.status, reply.errors[0].split()[0], node.core.requests) == (400, name, [])
+        assert (await client.ask(message(method, f"/v1/kv/a?{name}="))).status == 200
+        assert (await client.ask(message(method, "/v1/kv/a", "X-Vault-Recover-Snapshot-Id: 1"))).status == 400

@@ -4,6 +4,7 @@ Sections are those of OpenID Connect Core 1.0.
 """
 
 import hmac
+from dataclasses import replace
 from hashlib import sha256
 from typing import Any, Final
 from urllib.parse import urlencode
@@ -203,8 +204,15 @@ PATHS = (
     # A code is good for one question to the provider, so the node that asks must be the one that may write.
     Path(
         "oidc/callback",
-        fields=_STATE_FIELDS,
+        fields={name: replace(field, query=True) for name, field in _STATE_FIELDS.items()},
         read=callback,
+        unauthenticated=True,
+        where=Where.ACTIVE,
+        help="Finish a login with what the provider sent back.",
+    ),
+    Path(
+        "oidc/callback",
+        fields=_STATE_FIELDS,
         update=posted,
         unauthenticated=True,
         where=Where.ACTIVE,

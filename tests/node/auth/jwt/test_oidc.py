@@ -80,8 +80,8 @@ async def test_any_node_begins_a_login_and_the_active_one_ends_it(people, provid
     with monkeypatch.context() as standby:
         standby.setattr(people.store.barrier, "admit", admit)
         back = provider.browse(await people.begin())
-    (ending,) = (path for path in ENGINE.paths if path.pattern == "oidc/callback")
-    assert ending.where is Where.ACTIVE, "a code must not be spent on a node that may not write"
+    places = {path.where for path in ENGINE.paths if path.pattern == "oidc/callback"}
+    assert places == {Where.ACTIVE}, "a code must not be spent on a node that may not write"
     assert await people.finish(back)
 
 

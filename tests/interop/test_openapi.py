@@ -1,0 +1,71 @@
+"""Every field that Vault declares on an operation that we serve is declared here too, so none is ignored silently."""
+
+import re
+
+import hvac
+import pytest
+from support.conda import find_program
+from support.server import running_dev
+
+from strongroom_node.auth import registry as auth_registry
+from strongroom_node.engines import registry as engine_registry
+from strongroom_node.http.decode import SNAPSHOT_HEADERS, SNAPSHOT_PARAMETERS
+
+pytestmark = pytest.mark.interop
+
+VERBS = ("get", "post", "patch", "delete")
+EXCEPTIONS = {
+    "/sys/plugins/catalog/{}/{}": (
+        {"args", "download", "env", "oci_image", "runtime", "version"},
+        "every registration of a plugin binary is rejected",
+    ),
+    "/sys/init": ({"stored_shares"}, "Vault overrides the value too"),
+    "/sys/rekey/init": ({"stored_shares", "nonce"}, "as above; a rekey may be cancelled without its nonce"),
+    "/sys/rekey-recovery-key/init": ({"stored_shares"}, "Vault overrides the value too"),
+}
+"""The fields that we do not declare, by path, with the reason."""
+
+
+def read_operations(server):
+    """Mount every engine and auth method that we have, and return the field names by path and verb."""
+    client = hvac.Client(server.address, server.token)
+    for name in engine_registry.BUILTIN.keys() - {"cubbyhole"}:
+        client.sys.enable_secrets_engine(name)
+    for name in auth_registry.BUILTIN.keys() - {"token"}:
+        client.sys.enable_auth_method(name)
+    document = client.adapter.get("/v1/sys/internal/specs/openapi")
+    client.adapter.close()
+    operations = {}
+    for path, item in document["paths"].items():
+        for verb in item.keys() & VERBS:
+            parameters = [*item.get("parameters", ()), *item[verb].get("parameters", ())]
+            captures = {parameter["name"] for parameter in parameters if parameter["in"] == "path"}
+            fields = {parameter["name"] for parameter in parameters} - captures
+            for content in item[verb].get("requestBody", {}).get("content", {}).values():
+                if reference := content["schema"].get("$ref"):
+                    fields |= (
+                        document["components"]["schemas"][reference.rpartition("/")[2]].get("properties", {}).keys()
+                    )
+            operations[re.sub(r"\{\w+\}", "{}", path).rstrip("/"), verb] = fields, captures
+    return operations
+
+
+def find_operation(ours, path, verb):
+    """Return our operation for one of Vault's. Ours may have a parameter where Vault spells out its last segment."""
+    parent = path.rpartition("/")[0]
+    is_spelled_out = parent.endswith("/generate")
+    return ours.get((path, verb)) or (ours.get((parent + "/{}", verb)) if is_spelled_out else None)
+
+
+def test_every_field_of_vault_is_declared():
+    with running_dev({"CHECKPOINT_DISABLE": "1"}, find_program("vault", "vault")) as vault, running_dev() as strongroom:
+        theirs, ours = read_operations(vault), read_operations(strongroom)
+    missing, compared = {}, 0
+    for (path, verb), (fields, _) in theirs.items():
+        if operation := find_operation(ours, path, verb):
+            compared += 1
+            # The snapshot parameters are rejected by name on every path, before routing.
+            if undeclared := fields - operation[0] - operation[1] - SNAPSHOT_PARAMETERS - SNAPSHOT_HEADERS:
+                missing.setdefault(path, set()).update(undeclared)
+    assert compared > 700
+    assert missing == {path: fields for path, (fields, _reason) in EXCEPTIONS.items()}
