@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
-from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, Handler
+from strongroom_cluster.forwarding.outcome import Answer, Forwarded, ForwardRefused, ForwardUnknown, Handler
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.listener import ClusterListener, MakeLink
@@ -41,6 +41,9 @@ class Peering:
         self._listener: ClusterListener | None = None
         self._incoming: ForwardReceiver | None = None
         self._outgoing: ForwardSender | None = None
+        self._credentials: Credentials | None = None
+        self._audible = asyncio.Event()
+        self._audible.set()
 
     @property
     def is_open(self) -> bool:
@@ -59,7 +62,8 @@ class Peering:
 
     def open(self, receiver: Receiver | None, credentials: Credentials) -> None:
         """Listen and dial. `receiver` takes the messages of consensus. Raises OSError if the address is taken."""
-        self._incoming = ForwardReceiver(self._handler, self._is_member, self.refusals)
+        self._credentials = credentials
+        self._incoming = ForwardReceiver(self._handle, self._is_member, self.refusals)
         protocols: dict[str, MakeLink] = dict.fromkeys(FORWARDING, self._incoming.make_link)
         if self._transport is not None:
             protocols |= dict.fromkeys(CONSENSUS, self._transport.make_link)
@@ -74,6 +78,7 @@ class Peering:
 
     def renew(self, credentials: Credentials) -> None:
         """Show another certificate, and trust other authorities. Connections of one that has ended soon end, too."""
+        self._credentials = credentials
         for part in (self._listener, self._incoming, self._outgoing, self._transport):
             if part is not None:
                 part.renew(credentials)
@@ -107,12 +112,50 @@ class Peering:
         """See `ForwardSender.forward`."""
         if self._outgoing is None:
             raise ForwardRefused("this node does not take part in its cluster")
+        if not self._audible.is_set():
+            raise ForwardRefused("this node is silent for a drill")
         return await self._outgoing.forward(peer, address, header, payload, patience_seconds)
+
+    async def probe(self, peer: str, address: str, header: Mapping[str, str], timeout_seconds: float) -> bool:
+        """Check whether a peer responds to an empty request, on a new connection. Works while this node is silent."""
+        if self._credentials is None:
+            return False
+        sender = ForwardSender(self._credentials, timeout_seconds)
+        try:
+            await sender.forward(peer, address, header, b"", timeout_seconds)
+        except (ForwardRefused, ForwardUnknown):
+            return False
+        finally:
+            await sender.close()
+        return True
+
+    def set_silent(self, *, is_silent: bool) -> None:
+        """Start or stop ignoring the other nodes, for a drill.
+
+        Connections stay open, so peers notice only through their timeouts, as with a frozen host. Raft messages are
+        dropped; forwarded requests and their responses are delayed until the silence ends.
+        """
+        if self._transport is not None:
+            self._transport.is_silent = is_silent
+        if is_silent:
+            self._audible.clear()
+        else:
+            self._audible.set()
+
+    async def _handle(self, request: Forwarded) -> Answer:
+        await self._audible.wait()
+        try:
+            response = await self._handler(request)
+        except ForwardRefused:
+            await self._audible.wait()
+            raise
+        await self._audible.wait()
+        return response
 
     async def close(self, grace_seconds: float = GRACE_SECONDS) -> None:
         """Begin nothing more, let what runs for others finish for a while, and hang up. Idempotent."""
         listener, incoming, outgoing = self._listener, self._incoming, self._outgoing
-        self._listener = self._incoming = self._outgoing = None
+        self._listener = self._incoming = self._outgoing = self._credentials = None
         if listener is not None:
             await listener.close()
         if incoming is not None:

@@ -173,6 +173,10 @@ class ClusterStore(Protocol):
         """The connections with the other nodes."""
         ...
 
+    def set_silent(self, *, is_silent: bool) -> None:
+        """Start or stop behaving like a frozen host towards the rest of the cluster, for a drill."""
+        ...
+
     def moment(self) -> tuple[Moment, int, int]:
         """The present state, which may be read on another thread, with the index and the term of its last entry."""
         ...

@@ -51,6 +51,9 @@ class Database:
         self.format = OLDEST
         """The newest format that all nodes read, as last seen. It never goes down."""
         self.history = ""
+        self.audible = asyncio.Event()
+        """Cleared during a silence drill: leader and follower wait for it before each query."""
+        self.audible.set()
         self._address = address
         self._table = table
         self._place = place

@@ -91,6 +91,7 @@ class Follower:
                 return seen
 
     async def _open(self) -> Session:
+        await self._database.audible.wait()
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
             self._fits = self._database.knows_place

@@ -107,6 +107,7 @@ class Lead:
 
     async def _open(self) -> Session:
         """The session of the present term, or of the next one. Raises ProposalUndecided if the lead is lost by that."""
+        await self._database.audible.wait()
         session = self._session
         if session is not None and session.is_open:
             return session

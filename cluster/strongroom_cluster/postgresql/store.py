@@ -148,6 +148,14 @@ class PostgresqlStore:
             self.peering.open(None, credentials)
             self._follow(self.log.leader)
 
+    def set_silent(self, *, is_silent: bool) -> None:
+        """Start or stop ignoring the other nodes and the database, for a drill. The lease expires meanwhile."""
+        self.peering.set_silent(is_silent=is_silent)
+        if is_silent:
+            self._database.audible.clear()
+        else:
+            self._database.audible.set()
+
     async def leave(self) -> None:
         """Give up the lead, let what runs finish, and answer other nodes no more. Idempotent."""
         await self.log.leave()

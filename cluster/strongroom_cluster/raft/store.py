@@ -193,6 +193,10 @@ class RaftStore:
         finally:
             stats.forward_seconds.observe(time.perf_counter() - began)
 
+    def set_silent(self, *, is_silent: bool) -> None:
+        """Start or stop ignoring the other nodes, for a drill."""
+        self.peering.set_silent(is_silent=is_silent)
+
     def _follow(self, leader: str | None) -> None:
         if leader is not None:
             is_own = leader == self.settings.node_id

@@ -91,6 +91,8 @@ class MtlsTransport:
     def __init__(self, name: str, timings: Timings, traffic: dict[str, Traffic] | None = None) -> None:
         self.name = name
         self.traffic: dict[str, Traffic] = {} if traffic is None else traffic
+        self.is_silent = False
+        """Whether a drill has this node drop all messages, in both directions, while its connections stay open."""
         self._timings = timings
         self.refusals = Refusals()
         self._addresses: dict[str, str] = {}
@@ -143,7 +145,7 @@ class MtlsTransport:
     def send(self, peer: str, message: Message) -> None:
         """Send a message, or drop it if there is no connection or the other side does not read."""
         link = self._links.get(peer)
-        if link is not None:
+        if link is not None and not self.is_silent:
             link.say(message)
 
     def set_peers(self, addresses: dict[str, str]) -> None:
@@ -270,7 +272,7 @@ class MtlsTransport:
         """A link has a message."""
         if type(message) is NotMember:
             self._refused_until[peer] = asyncio.get_running_loop().time() + NOT_MEMBER_SECONDS
-        if self._receiver is not None:
+        if self._receiver is not None and not self.is_silent:
             self._receiver.receive(peer, message)
 
 

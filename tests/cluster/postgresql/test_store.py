@@ -234,3 +234,21 @@ async def test_an_answer_with_a_warning_counts_as_none(postgres: Postgres):
     with pytest.raises(DatabaseAway, match="only here"):
         await session.ask("DO $$ BEGIN RAISE WARNING 'only here'; END $$")
     await asyncio.sleep(0)  # the connection is let go
+
+
+async def test_a_silent_leader_loses_its_lease_and_follows_afterwards(house: House):
+    old = await house.start("a")
+    await house.leader()
+    new = await house.start("b")
+    old.set_silent(is_silent=True)
+    try:
+        delayed = old.log.propose(write("delayed", b"v"))
+        await until(lambda: new.log.is_active)
+        index = await new.log.propose(write("k", b"v"))
+        assert not delayed.done()
+    finally:
+        old.set_silent(is_silent=False)
+    with pytest.raises(ProposalRefused):
+        await delayed
+    await until(lambda: old.applied_index >= index)
+    assert old.backend.get(b"delayed") is None

@@ -327,3 +327,15 @@ async def test_a_store_of_one_node_alone_is_refused(tmp_path):
     await store.close()
     with pytest.raises(StoreDamaged, match="without a cluster"):
         alone(tmp_path)
+
+
+async def test_a_silent_leader_is_replaced_and_catches_up_afterwards(cluster, until):
+    old = await started(cluster, until)
+    await fill(old, 5)
+    old.set_silent(is_silent=True)
+    others = [store for store in cluster.stores.values() if store is not old]
+    await until(lambda: not old.log.is_active and any(store.log.is_active for store in others))
+    await fill(await cluster.leader(), 5, start=5)
+    assert read(old, 9) is None
+    old.set_silent(is_silent=False)
+    await until(lambda: read(old, 9) is not None)
