@@ -1,5 +1,6 @@
 """status and operator unseal: the two tables of the seal."""
 
+import pytest
 from support.fake_vault import FakeVault
 
 SEALED = {
@@ -169,13 +170,17 @@ def test_seal_and_step_down(strongroom, vault: FakeVault) -> None:
     assert strongroom("operator", "step-down").out == f"Success! Stepped down: {vault.address}\n"
 
 
-def test_step_down_names_the_node_that_did(strongroom, vault: FakeVault) -> None:
+@pytest.mark.parametrize("is_self", [True, False])
+@pytest.mark.parametrize(
+    ("api_address", "shown"),
+    [
+        ("https://two:8200", "https://two:8200"),
+        ("https://balancer", "https://balancer (cluster address https://two:8201)"),
+    ],
+)
+def test_step_down_names_the_node_that_did(strongroom, vault: FakeVault, is_self, api_address, shown) -> None:
     vault.answer("PUT", "sys/step-down", status=204)
-    assert strongroom("operator", "step-down").out == f"Success! Stepped down: {vault.address}\n"
-    vault.answer("GET", "sys/leader", {**LEADER, "leader_address": "https://balanced:8200"})
-    assert strongroom("operator", "step-down").out == f"Success! Stepped down: {vault.address}\n"
-    vault.answers.clear()
-    vault.answer("PUT", "sys/step-down", status=204)
-    vault.answer("GET", "sys/leader", {**LEADER, "is_self": False, "leader_address": "https://other:8200"})
-    assert strongroom("operator", "step-down").out == "Success! Stepped down: https://other:8200\n"
+    addresses = {"leader_address": api_address, "leader_cluster_address": "https://two:8201"}
+    vault.answer("GET", "sys/leader", {**LEADER, "is_self": is_self, **addresses})
+    assert strongroom("operator", "step-down").out == f"Success! Stepped down: {shown}\n"
     assert 'path "sys/step-down"' in strongroom("operator", "step-down", "-output-policy").out

@@ -1,5 +1,6 @@
 """`operator unseal`, `seal` and `step-down`."""
 
+import re
 from typing import Final
 
 from strongroom_node.cli.command import Command
@@ -94,21 +95,29 @@ def _seal(context: Context) -> int:
 
 
 def _step_down(context: Context) -> int:
-    """A standby passes this on, so that the active node steps down and not the one that was asked."""
     client = context.client()
-    other = "" if client.is_dry else _other_active(context)
+    node = "" if client.is_dry else _describe_active_node(context)
     context.call("Error stepping down", "PUT", "sys/step-down")
-    context.streams.line(f"Success! Stepped down: {other or client.settings.address}")
+    context.streams.line(f"Success! Stepped down: {node or client.settings.address}")
     return OK
 
 
-def _other_active(context: Context) -> str:
-    """The address of the active node if another one was asked; empty if that is not known."""
+def _describe_active_node(context: Context) -> str:
+    """Name the active node, which may be behind a standby or a load balancer; empty if it is unknown."""
     try:
         leader = context.call("", "GET", "sys/leader").data()
     except CommandFailed:
         return ""
-    return "" if leader.get("is_self") else str(leader.get("leader_address") or "")
+    api_address = str(leader.get("leader_address") or "")
+    cluster_address = str(leader.get("leader_cluster_address") or "")
+    # The api_addr may be the load balancer's too, but the cluster_addr is always the node's own.
+    if api_address and cluster_address and _strip_port(api_address) != _strip_port(cluster_address):
+        return f"{api_address} (cluster address {cluster_address})"
+    return api_address
+
+
+def _strip_port(address: str) -> str:
+    return re.sub(r":\d+/?$", "", address.partition("://")[2])
 
 
 UNSEAL: Final = Command(
