@@ -11,6 +11,7 @@ from strongroom_node.client.texts import decode_document, decode_value
 
 _REFUSED: Final = "Failed to parse K=V data"
 _KEPT: Final = 'WARNING! The value of "{key}" {what}, which is kept as part of it. To leave it out: {instead}'
+_EMPTY: Final = 'WARNING! The value of "{key}" is blank, because {source} has {state}. This may clear a setting.'
 _SSH_KEY: Final = re.compile(r"(ssh|ecdsa|sk)-\S+ AAAA")
 _BASE64: Final = "{reason}. Save text as UTF-8; send other data as base64: base64 -w0 {file} | strongroom ... {key}=-"
 
@@ -79,6 +80,9 @@ def _value(key: str, content: bytes, path: str, streams: Streams) -> str:
         value = decode_value(content, path or STDIN)
     except ValueError as error:
         raise ValueError(_BASE64.format(reason=error, file=path or "FILE", key=key)) from error
+    if not value.strip():
+        streams.note(_EMPTY.format(source=path or STDIN, state="only white space" if value else "no content", key=key))
+        return value
     if value.startswith("\ufeff"):
         instead = "save the text without it."
         streams.note(_KEPT.format(key=key, what="begins with a byte-order mark", instead=instead))
