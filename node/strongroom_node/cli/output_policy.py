@@ -29,6 +29,7 @@ SUDO: Final = (
     "sys/config/reload/{}",
     "sys/config/ui/headers",
     "sys/config/ui/headers/{}",
+    "sys/drill",
     "sys/internal/inspect/router/{}",
     "sys/internal/counters/activity/export",
     "sys/leases",

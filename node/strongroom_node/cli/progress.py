@@ -6,6 +6,7 @@ from typing import BinaryIO, Final, Self, TextIO
 
 INTERVAL_SECONDS: Final = 0.2
 _WIDTH: Final = 60
+_BAR_WIDTH: Final = 30
 
 
 class Progress:
@@ -19,12 +20,19 @@ class Progress:
 
     def show(self, doing: str, done: int, whole: int = 0) -> None:
         """So many bytes are done, of `whole` if that is known."""
-        now = self._clock()
-        if not self._is_shown or now - self._told < INTERVAL_SECONDS:
-            return
-        self._told = now
         of = f" of {readable(whole)}" if whole else ""
-        self._write(f"{doing}: {readable(done)}{of}")
+        self._update(f"{doing}: {readable(done)}{of}")
+
+    def show_bar(self, phase: str, fraction: float) -> None:
+        """Show a bar that is filled to a fraction between 0 and 1."""
+        fraction = min(fraction, 1.0)
+        self._update(f"[{'#' * int(fraction * _BAR_WIDTH):.<{_BAR_WIDTH}}] {fraction:4.0%} {phase}")
+
+    def _update(self, text: str) -> None:
+        now = self._clock()
+        if self._is_shown and now - self._told >= INTERVAL_SECONDS:
+            self._told = now
+            self._write(text)
 
     def __enter__(self) -> Self:
         """Begin."""

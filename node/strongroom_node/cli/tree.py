@@ -119,6 +119,7 @@ _OPERATOR = Group(
     {
         "change-seal": _leaf("change_seal:CHANGE_SEAL", "Moves an unsealed cluster to another seal"),
         "diagnose": _leaf("diagnose:DIAGNOSE", "Looks for what keeps a server from starting"),
+        "drill": _leaf("drill:DRILL", "Rehearses a failover and measures what clients notice"),
         "generate-root": _leaf("generate_root:GENERATE_ROOT", "Generates a new root token"),
         "init": _leaf("init:INIT", "Initializes a server"),
         "key-status": _leaf("keys:KEY_STATUS", "Shows the active encryption key's age and use"),

@@ -24,6 +24,7 @@ from strongroom_node.client.request import (
 from strongroom_node.client.retry import delay_seconds, is_retryable
 from strongroom_node.client.settings import Settings, is_header_value, shown_address, split_address
 from strongroom_node.client.transport import Target, called, credentials_of, open_connection
+from strongroom_node.client.trust import tls_context
 
 REPLY_BYTES_MAX = 128 * 1024 * 1024
 UPLOAD_BYTES = 256 * 1024
@@ -60,6 +61,7 @@ class Client:
         self.is_dry = is_dry
         self._token = token
         self._sleep = sleep
+        self._tls: ssl.SSLContext | None = None
         try:
             self._address = split_address(settings.address)
         except SettingsInvalid as error:
@@ -81,6 +83,11 @@ class Client:
         """The same client with another token and no response wrapping."""
         settings = self.settings._replace(address=self._address.geturl(), wrap_ttl="")
         return Client(settings, token, is_dry=self.is_dry, sleep=self._sleep)
+
+    def with_settings(self, **changes: Any) -> "Client":
+        """Create a client with the same token and some settings replaced. Raises SettingsInvalid."""
+        settings = self.settings._replace(**{"address": self._address.geturl(), **changes})
+        return Client(settings, self._token, is_dry=self.is_dry, sleep=self._sleep)
 
     def call(
         self,
@@ -229,7 +236,7 @@ class Client:
         url = urlsplit(request.url)
         is_own = url.netloc == "localhost" and self._address.scheme == "unix"
         target = Target(url, (self._address.netloc + self._address.path) if is_own else "")
-        connection, of_proxy = open_connection(target, settings)
+        connection, of_proxy = open_connection(target, settings, self._load_tls)
         where = urlunsplit(("", "", url.path, url.query, "")) if of_proxy is None else request.url
         headers = {**request.headers, **(of_proxy or {}), "Connection": "close"}
         if self._address.username is not None and url.netloc == self._address.netloc.rpartition("@")[2]:
@@ -248,6 +255,12 @@ class Client:
         except ValueError as error:
             connection.close()
             raise ConnectionFailed(request.method, request.url, "malformed request", is_retryable=False) from error
+
+    def _load_tls(self, settings: Settings) -> ssl.SSLContext:
+        """Load the CAs and the client certificate once; the system's CAs take longer to load than a request."""
+        if self._tls is None:
+            self._tls = tls_context(settings)
+        return self._tls
 
     def _error(self, request: Request, reply: Reply) -> APIError:
         errors, is_raw = _error_lines(reply)

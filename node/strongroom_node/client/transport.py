@@ -5,7 +5,7 @@ import os
 import socket
 import ssl
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
@@ -61,8 +61,10 @@ class Target(NamedTuple):
     socket_path: str = ""
 
 
-def open_connection(target: Target, settings: Settings) -> tuple[http.client.HTTPConnection, Mapping[str, str] | None]:
-    """A connection to the target. The headers are for a plain proxy, which needs the whole URL; None without one."""
+def open_connection(
+    target: Target, settings: Settings, load_tls: Callable[[Settings], ssl.SSLContext] = tls_context
+) -> tuple[http.client.HTTPConnection, Mapping[str, str] | None]:
+    """Create a connection to the target, with the headers for a plain proxy; None if the request needs no proxy."""
     timeout = settings.timeout_seconds
     if target.socket_path:
         return UnixConnection(target.socket_path, timeout), None
@@ -72,12 +74,12 @@ def open_connection(target: Target, settings: Settings) -> tuple[http.client.HTT
     if proxy is None:
         if scheme == "http":
             return http.client.HTTPConnection(host, port, timeout=timeout), None
-        return TLSConnection(host, port, timeout, tls_context(settings), settings.tls_server_name), None
+        return TLSConnection(host, port, timeout, load_tls(settings), settings.tls_server_name), None
     via, via_port = proxy.hostname or "", proxy.port or PORTS.get(proxy.scheme, 80)
     headers = {"Proxy-Authorization": credentials_of(proxy)} if proxy.username is not None else {}
     if scheme == "http":
         return http.client.HTTPConnection(via, via_port, timeout=timeout), headers
-    tunnel = TLSConnection(via, via_port, timeout, tls_context(settings), settings.tls_server_name or host)
+    tunnel = TLSConnection(via, via_port, timeout, load_tls(settings), settings.tls_server_name or host)
     tunnel.set_tunnel(host, port, headers)
     return tunnel, None
 

@@ -7,6 +7,7 @@ from strongroom_cluster.forwarding.outcome import Answer, Forwarded
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.joining import Joining
 from strongroom_node.ha.auto_snapshots import AutoSnapshots
+from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.gateway import Gateway
 from strongroom_node.ha.restorer import Restorer
 from strongroom_node.ha.snapshots import Snapshots
@@ -70,6 +71,11 @@ class ClusterSide(Protocol):
     @property
     def archives(self) -> Archives | None:
         """Saves and restores the whole state; None where a copy of the files does."""
+        ...
+
+    @property
+    def drill_cluster(self) -> DrillCluster | None:
+        """The cluster as a failover drill uses it; None if there are no other nodes."""
         ...
 
     @property
@@ -160,6 +166,7 @@ class Alone:
     gateway = None
     peers = None
     archives = None
+    drill_cluster = None
     joining = None
     is_removed = are_reads_failing = False
     is_alone = True

@@ -27,6 +27,7 @@ from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.settings import Settings
 from strongroom_node.core.traffic import Traffic
 from strongroom_node.ha.activity import Activity
+from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.timestamps import format_micros, micros
@@ -98,6 +99,8 @@ class Core:
             peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned below
         )
         self.cluster = make_side(self)
+        drill_cluster = self.cluster.drill_cluster
+        self.drills = None if drill_cluster is None else Drills(drill_cluster, self.moves, parts.mounts.get, now)
         self.traffic = Traffic(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
         self.activity = Activity(store.log, self._begin_duties, self._end_duties)
         self.active_since = 0.0
@@ -163,11 +166,16 @@ class Core:
 
     async def _withdraw(self) -> None:
         """Hand over what others can take, and end all work that needs an open barrier."""
+        await self._stop_drill()
         await self.auditing.seal()
         await self.background.stop()
         await self.activity.stop()
         await self.cluster.leave()
         await self.parts.router.close()
+
+    async def _stop_drill(self) -> None:
+        if self.drills is not None:
+            await self.drills.stop()
 
     # --- active
 
@@ -184,6 +192,8 @@ class Core:
         self.duties.start("maintenance", self._maintain)
         self.duties.start("periodic", self.periodic.run)
         self.duties.start("seal", self.keeper.tend_when_elected)
+        if self.drills is not None:
+            self.duties.start("drill expiry", self.drills.expire)
         for name, loop in self.cluster.duties().items():
             self.duties.start(name, loop)
 
@@ -274,4 +284,5 @@ class Core:
     async def hand_over(self) -> bool:
         """Before this node stops: let another one become active. Whether others go on serving."""
         self.parts.watchers.end(SEALED)
+        await self._stop_drill()
         return not self.parts.barrier.is_sealed and await self.cluster.hand_over()

@@ -23,6 +23,7 @@ from strongroom_node.ha.authority import AuthorityStore
 from strongroom_node.ha.auto_snapshots import AutoSnapshots
 from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster import ECHO, ECHO_SECONDS
+from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.gateway import KIND, Gateway
 from strongroom_node.ha.moving import ADDRESS, has_left
 from strongroom_node.ha.readiness import Readiness
@@ -84,7 +85,7 @@ class PostgresqlSide:
         self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, lambda: parts.metrics, core.now)
         self.restorer = Restorer(store, store.restoration, self, core.keeper.custody, self.active_address)
         self.is_frozen = False
-        self.peers = self.archives = self
+        self.peers = self.archives = self.drill_cluster = self
         self._core = core
         self._own = own_record(config.api_addr, config.cluster_addr, PRODUCT_VERSION)
         self._readiness = Readiness(store.log)
@@ -182,6 +183,15 @@ class PostgresqlSide:
             for node_id, node in self.roster.all().items()
             if node_id != self.node_id
         }
+
+    def list_standbys(self) -> Standbys:
+        """List the other nodes. There is no quorum, so one of them is enough to take over."""
+        addresses = {
+            node_id: record.cluster_address.removeprefix("https://")
+            for node_id, record in self.roster.all().items()
+            if node_id != self.node_id
+        }
+        return Standbys(addresses, required=1)
 
     async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Hand the next root key to the other nodes; records to write with it."""

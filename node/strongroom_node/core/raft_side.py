@@ -11,6 +11,7 @@ from strongroom_node.core.cluster_side import Loop
 from strongroom_node.core.founding import PRODUCT_VERSION
 from strongroom_node.core.joining import Joining
 from strongroom_node.ha.cluster import Cluster, ClusterFacts
+from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.readiness import Readiness
 from strongroom_node.telemetry.consensus import watch_consensus
 from strongroom_node.telemetry.metrics import Metrics
@@ -43,7 +44,7 @@ class RaftSide(Cluster):
         )
         self._core = core
         self._readiness = Readiness(store.log)
-        self.peers = self.archives = self
+        self.peers = self.archives = self.drill_cluster = self
         self.joining = Joining(store, core.keeper, lambda: self.is_removed)
         self.node_id = facts.node_id
 
@@ -64,6 +65,13 @@ class RaftSide(Cluster):
     def active_address(self) -> str:
         """The API address of the active node, empty if it is not known, or if nobody is heard any more."""
         return "" if self.are_reads_failing else super().active_address()
+
+    def list_standbys(self) -> Standbys:
+        """List the other voters. They must form a quorum without this node."""
+        members, servers = self.log.members, self.autopilot.state()["servers"]
+        addresses = {node_id: members.addresses[node_id] for node_id in members.voters if node_id != self.node_id}
+        unhealthy = frozenset(node_id for node_id in addresses if not servers.get(node_id, {}).get("healthy"))
+        return Standbys(addresses, len(members.voters) // 2 + 1, unhealthy)
 
     def loops(self) -> Mapping[str, Loop]:
         """Keep in touch with the others, and find out whether reads can be answered."""

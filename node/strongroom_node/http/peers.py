@@ -94,6 +94,9 @@ class PeerRequests:
             case "audit":
                 await self._core.auditing.anchors.heard(forwarded.peer, forwarded.payload)
                 return Answer(204)
+            case "drill" if self._core.drills is not None:
+                await self._core.drills.receive_outcome(forwarded.payload)
+                return Answer(204)
             case _:
                 raise BadRequest("a request of no known kind was forwarded")
 

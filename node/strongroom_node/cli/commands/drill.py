@@ -1,0 +1,247 @@
+"""`operator drill`: rehearse a failover under load."""
+
+import itertools
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.drill_load import TIMEOUT_SECONDS, Load
+from strongroom_node.cli.drill_report import build_report, format_report
+from strongroom_node.cli.drill_route import find_reachable_standbys, is_active_node
+from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.progress import Progress
+from strongroom_node.client.client import Client
+from strongroom_node.client.durations import SECOND
+from strongroom_node.client.errors import APIError, ClientError
+from strongroom_node.client.secret import Body
+
+PATH: Final = "sys/drill"
+FAILED: Final = 1
+PENDING: Final = 2
+SILENCE_SECONDS_MAX: Final = 30
+POLL_INTERVAL_SECONDS: Final = 0.2
+POLL_TIMEOUT_SECONDS: Final = 1.0
+"""Short, because a load balancer may pass a poll to the silent node."""
+
+SETTLE_SECONDS: Final = 2.0
+"""Load continues for so long after the fault, to catch a second election when the drilled node rejoins."""
+
+RECOVERY_SECONDS_MAX: Final = 20.0
+"""Time after the fault for the cluster to serve again: several elections at the slowest Raft timings."""
+
+POLICY: Final = """path "sys/drill" {
+  capabilities = ["read", "update", "delete", "sudo"]
+}
+path "strongroom-drill/*" {
+  capabilities = ["create", "read"]
+}"""
+
+HELP: Final = """Rehearses a failover on a running cluster, and measures what clients notice.
+The command sends 20 reads and 20 writes a second to a temporary mount, fails
+the active node, and then reads every acknowledged write back. KIND is one of:
+
+  step-down   The active node transfers leadership, as in a planned restart.
+  silence     The active node stops responding to the cluster for -seconds, as
+              a frozen host would, and then resumes on its own timer.
+
+The failover is real, and other clients notice it too. Without -yes, the
+command only prints its plan:
+
+    $ vault operator drill step-down
+    $ vault operator drill silence -seconds=5 -max-gap=2s -yes
+
+A drill is rejected if the cluster cannot lose its active node, during a
+snapshot restore, and within a minute of the last drill. It stops if another
+node fails. If this command is killed, the cluster ends the drill and removes
+the mount by itself. -output-policy prints the policy that the token needs.
+
+The exit code is:
+
+  - 0 - the drill passed
+  - 1 - the drill failed, was rejected, or could not run
+  - 2 - the plan was printed; add -yes to run it"""
+
+
+def _run(context: Context) -> int:
+    request = _build_request(context)
+    if context.flags.on("output-policy"):
+        context.streams.line(POLICY)
+        return OK
+    try:
+        client = context.client().with_settings(wrap_ttl="")
+        if client.is_dry:
+            context.call("", "POST", PATH, request)
+        return _plan_and_run(context, client, request)
+    except CommandFailed as error:
+        error.code = FAILED  # the usual code of a server error means "pending" here
+        raise
+
+
+def _build_request(context: Context) -> Body:
+    kind, seconds = context.arguments[0], context.flags.number("seconds")
+    if kind not in {"step-down", "silence"}:
+        raise UsageFailed(f'Unknown kind of drill "{kind}": use "step-down" or "silence"')
+    if context.flags.number("max-gap") <= 0:
+        raise UsageFailed("-max-gap must be positive")
+    if kind == "step-down":
+        if context.flags.given("seconds"):
+            raise UsageFailed('-seconds applies only to "silence"')
+        return {"kind": kind}
+    if not 1 <= seconds <= SILENCE_SECONDS_MAX:
+        raise UsageFailed(f"-seconds must be between 1 and {SILENCE_SECONDS_MAX}")
+    return {"kind": kind, "seconds": seconds}
+
+
+def _plan_and_run(context: Context, client: Client, request: Body) -> int:
+    status = context.attempt("Error planning the drill", lambda: client.call("GET", PATH)).data()
+    if not status["ready"]:
+        raise CommandFailed(f"Drill rejected: {status['reason']}.")
+    _check_capabilities(client, status["mount"])
+    try:
+        clients = _choose_clients(context, client, request, status)
+    except ClientError as error:
+        raise CommandFailed(f"Error planning the drill: {error}") from error
+    plan = {
+        **request,
+        "node": status["active_node"],
+        "node_address": status["api_addresses"].get(status["active_node"], ""),
+        "mount": status["mount"],
+        "addresses": [each.settings.address for each in clients],
+        "max_gap_seconds": context.flags.number("max-gap") / SECOND,
+    }
+    is_table = context.format == "table"
+    if is_table:
+        context.streams.line(_format_plan(plan))
+    if not context.flags.on("yes"):
+        if is_table:
+            context.streams.line("Nothing was changed. To run the drill, add -yes.")
+        else:
+            print_value(context, plan)
+        return PENDING
+    context.streams.flush()
+    drill = context.attempt("Error starting the drill", lambda: client.call("POST", PATH, request)).data()
+    try:
+        report = _measure(context, clients, drill, plan["max_gap_seconds"])
+    finally:
+        _finish(context, clients[0], drill)
+    if is_table:
+        context.streams.line(format_report(report))
+    else:
+        print_value(context, {**report, "addresses": plan["addresses"]})
+    return OK if report["passed"] else FAILED
+
+
+def _check_capabilities(client: Client, mount: str) -> None:
+    """Reject a token that could cause the failover but not measure it."""
+    try:
+        response = client.call("POST", "sys/capabilities-self", {"paths": [f"{mount}key-0"]})
+    except ClientError:
+        return  # only the default policy grants this check; a denied first write cancels the drill instead
+    capabilities = set(response.data().get("capabilities") or ())
+    if "root" not in capabilities and not {"create", "read"} <= capabilities:
+        raise CommandFailed(f"The token cannot use the drill's temporary mount. It needs this policy:\n\n{POLICY}")
+
+
+def _choose_clients(context: Context, client: Client, request: Body, status: Body) -> list[Client]:
+    """Create a client for each address of the load. Raises ClientError if a `-via` address does not work."""
+    client = client.with_settings(timeout_seconds=TIMEOUT_SECONDS, retries_max=0)
+    if addresses := context.flags.many("via"):
+        clients = [client.with_settings(address=address) for address in addresses]
+        for each in clients:
+            each.call("GET", PATH)
+        return clients
+    nodes = status["active_node"], status["api_addresses"]
+    if request["kind"] != "silence" or not is_active_node(client, *nodes):
+        return [client]
+    addresses = find_reachable_standbys(client, *nodes)
+    if not addresses:
+        raise CommandFailed(
+            f"{client.settings.address} is the node that would go silent, and no standby is reachable from here at its"
+            " api_addr. Pass the address of a standby or a load balancer with -via."
+        )
+    return [client.with_settings(address=address) for address in addresses]
+
+
+def _format_plan(plan: Body) -> str:
+    fault = f"goes silent for {plan['seconds']} s" if plan["kind"] == "silence" else "steps down"
+    return (
+        f"fault   the active node, {plan['node']} at {plan['node_address']}, {fault}\n"
+        f"load    on the temporary mount {plan['mount']}, through {', '.join(plan['addresses'])}\n"
+        f"limits  no acknowledged write lost, no gap longer than {plan['max_gap_seconds']:g} s\n"
+    )
+
+
+def _measure(context: Context, clients: Sequence[Client], drill: Body, max_gap_seconds: float) -> Body:
+    """Keep the cluster under load until the drill is over, verify the writes, and build the report."""
+    load = Load(clients, drill["mount"])
+    with Progress(context.streams.stderr) as progress:
+        with load.run():
+            drill = _wait_for_outcome(clients, drill, load, progress)
+        verification = load.verify(lambda done, total: progress.show_bar("Verifying writes", done / total))
+    return build_report(drill, load, verification, max_gap_seconds)
+
+
+def _wait_for_outcome(clients: Sequence[Client], drill: Body, load: Load, progress: Progress) -> Body:
+    """Poll until the drill has ended and requests succeed again, or until the deadline. Return its last state."""
+    pollers = itertools.cycle([client.with_settings(timeout_seconds=POLL_TIMEOUT_SECONDS) for client in clients])
+    fault_time = load.start_time + drill["warmup_seconds"]
+    resume_time = fault_time + drill["seconds"]
+    settle_time = resume_time + SETTLE_SECONDS
+    while (now := time.monotonic()) < resume_time + RECOVERY_SECONDS_MAX:
+        phase = "Warming up" if now < fault_time else "Active node is silent" if now < resume_time else "Recovering"
+        progress.show_bar(phase, (now - load.start_time) / (settle_time - load.start_time))
+        if not load.acknowledged and any(sample.failure == "403" for sample in load.writes):
+            raise CommandFailed(f"Drill cancelled: the token cannot write to the mount. It needs:\n\n{POLICY}")
+        if drill["state"] == "running":
+            drill = _poll(next(pollers), drill)
+            settle_time = max(settle_time, now + SETTLE_SECONDS)
+        elif drill["state"] == "aborted" or (now >= settle_time and load.has_recovered(resume_time)):
+            break
+        time.sleep(POLL_INTERVAL_SECONDS)
+    return drill
+
+
+def _poll(client: Client, drill: Body) -> Body:
+    with suppress(ClientError):
+        latest: Body | None = client.call("GET", PATH).data().get("latest")
+        if latest and latest["id"] == drill["id"]:
+            return latest
+    return drill
+
+
+def _finish(context: Context, client: Client, drill: Body) -> None:
+    """Remove the temporary mount, or say when the cluster will."""
+    try:
+        client.call("DELETE", PATH)
+    except ClientError as error:
+        if isinstance(error, APIError) and error.status == 404:  # a node of an older release has taken over
+            advice = f'Remove it with "{context.program} secrets disable {drill["mount"]}".'
+        else:
+            advice = f"The cluster removes it at {drill['expire_time']}."
+        context.streams.note(f"WARNING! The temporary mount {drill['mount']} could not be removed yet. {advice}")
+
+
+DRILL: Final = Command(
+    "[options] KIND",
+    HELP,
+    _run,
+    flags=(
+        FORMAT,
+        Flag("max-gap", "Fail if no read, or no write, succeeds for longer than this.", kind="duration", default="5s"),
+        Flag("seconds", f"Length of a silence, from 1 to {SILENCE_SECONDS_MAX}.", kind="int", default="5"),
+        Flag(
+            "via",
+            "Send the load through this address. May be repeated. The default is the server's address, or the "
+            "standbys if that address is the node that goes silent.",
+            kind="strings",
+        ),
+        Flag("yes", "Run the drill instead of only printing the plan.", kind="bool"),
+    ),
+    arguments_min=1,
+    arguments_max=1,
+)

@@ -1,0 +1,156 @@
+"""The client load of a failover drill: sends reads and writes, and measures what clients would notice."""
+
+import itertools
+import secrets
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import Final, NamedTuple
+
+from strongroom_node.client.client import Client
+from strongroom_node.client.errors import APIError, ClientError
+
+INTERVAL_SECONDS: Final = 0.05
+"""One read and one write start in each interval, whether or not earlier ones have returned.
+
+Clients that waited for each response would all end up stuck on the silent node, and would measure their own timeout.
+"""
+
+TIMEOUT_SECONDS: Final = 10.0
+"""Twice as long as a node holds a request while it waits for a leader."""
+
+THREADS_MAX: Final = 2 * round(TIMEOUT_SECONDS / INTERVAL_SECONDS)
+VERIFY_THREADS: Final = 8
+VERIFY_SECONDS_MAX: Final = 30.0
+"""Half of the time for which the server keeps the temporary mount after a drill."""
+
+NO_RESPONSE: Final = "no response"
+
+
+class Sample(NamedTuple):
+    """One finished request: when it ended, and its status code or NO_RESPONSE if it failed."""
+
+    end_time: float
+    failure: str = ""
+
+
+class Figures(NamedTuple):
+    """The result for one operation. `failures` counts failed requests by cause."""
+
+    requests: int
+    failures: dict[str, int]
+    longest_gap_seconds: float
+
+
+class Verification(NamedTuple):
+    """The keys of acknowledged writes that are missing or wrong, and those that could not be read at all."""
+
+    lost: list[str]
+    unverified: list[str]
+
+
+def summarize(samples: Sequence[Sample], start_time: float, end_time: float) -> Figures:
+    """Count the requests, and find the longest time without a success, including the start and the end."""
+    successes = sorted(sample.end_time for sample in samples if not sample.failure and sample.end_time <= end_time)
+    gap = max(later - earlier for earlier, later in itertools.pairwise([start_time, *successes, end_time]))
+    failures = Counter(sample.failure for sample in samples if sample.failure)
+    return Figures(len(samples), dict(sorted(failures.items())), round(gap, 3))
+
+
+class Load:
+    """Writes a new key with each write, and reads the latest acknowledged one. Uses its clients in turn."""
+
+    def __init__(self, clients: Sequence[Client], mount: str) -> None:
+        self.reads: list[Sample] = []
+        self.writes: list[Sample] = []
+        self.acknowledged: list[tuple[str, str]] = []
+        self.stale_reads: list[str] = []
+        self.start_time = self.end_time = 0.0
+        self._clients = clients
+        self._mount = mount
+
+    @contextmanager
+    def run(self) -> Iterator[None]:
+        """Generate load during the block, then wait for the requests in flight."""
+        stopping = threading.Event()
+        with ThreadPoolExecutor(THREADS_MAX + 1) as pool:
+            self.start_time = time.monotonic()
+            scheduler = pool.submit(self._schedule, pool, stopping)
+            try:
+                yield
+            finally:
+                self.end_time = time.monotonic()
+                stopping.set()
+                scheduler.result()
+
+    def has_recovered(self, since: float) -> bool:
+        """Check whether both a read and a write have succeeded after a time."""
+        return all(
+            any(not sample.failure and sample.end_time > since for sample in samples)
+            for samples in (self.reads, self.writes)
+        )
+
+    def verify(self, show_progress: Callable[[int, int], None]) -> Verification:
+        """Read every acknowledged write back. `show_progress` receives the finished and the total count."""
+        deadline = time.monotonic() + VERIFY_SECONDS_MAX
+        result = Verification([], [])
+        with ThreadPoolExecutor(VERIFY_THREADS) as pool:
+            values = pool.map(lambda write: self._read_with_retries(write[0], deadline), self.acknowledged)
+            for count, ((key, expected), value) in enumerate(zip(self.acknowledged, values, strict=True), 1):
+                if value != expected:
+                    (result.unverified if value is None else result.lost).append(key)
+                show_progress(count, len(self.acknowledged))
+        return result
+
+    def _schedule(self, pool: ThreadPoolExecutor, stopping: threading.Event) -> None:
+        for number, client in enumerate(itertools.cycle(self._clients)):
+            pool.submit(self._write, client, f"key-{number}")
+            if self.acknowledged:
+                pool.submit(self._read, client)
+            if stopping.wait(INTERVAL_SECONDS):
+                return
+
+    def _write(self, client: Client, key: str) -> None:
+        value = secrets.token_hex(8)
+        with _record_sample(self.writes):
+            client.call("PUT", self._mount + key, {"value": value})
+            self.acknowledged.append((key, value))
+
+    def _read(self, client: Client) -> None:
+        key, expected = self.acknowledged[-1]
+        with _record_sample(self.reads):
+            if self._read_value(client, key) != expected:
+                self.stale_reads.append(key)
+
+    def _read_value(self, client: Client, key: str) -> str:
+        """Read the value of a key; empty if the key does not exist. Raises ClientError."""
+        try:
+            return str(client.call("GET", self._mount + key).data().get("value", ""))
+        except APIError as error:
+            if error.status != 404 or error.errors:  # a removed mount, or a proxy's own 404, proves no loss
+                raise
+            return ""
+
+    def _read_with_retries(self, key: str, deadline: float) -> str | None:
+        clients = itertools.cycle(self._clients)
+        while time.monotonic() < deadline:
+            try:
+                return self._read_value(next(clients), key)
+            except ClientError as error:
+                if isinstance(error, APIError) and error.status in {403, 404}:
+                    break
+                time.sleep(INTERVAL_SECONDS)
+        return None
+
+
+@contextmanager
+def _record_sample(samples: list[Sample]) -> Iterator[None]:
+    failure = ""
+    try:
+        yield
+    except ClientError as error:
+        failure = str(error.status) if isinstance(error, APIError) else NO_RESPONSE
+    samples.append(Sample(time.monotonic(), failure))

@@ -1,0 +1,69 @@
+"""Judges the measurements of a failover drill and formats them. Pure."""
+
+from strongroom_node.cli.drill_load import NO_RESPONSE, Figures, Load, Verification, summarize
+from strongroom_node.client.secret import Body
+
+KEYS_SHOWN_MAX = 3
+
+
+def build_report(drill: Body, load: Load, verification: Verification, max_gap_seconds: float) -> Body:
+    """Build the result that `-format=json` prints. `drill` is the server's description of the drill."""
+    figures = {
+        "reads": summarize(load.reads, load.start_time, load.end_time),
+        "writes": summarize(load.writes, load.start_time, load.end_time),
+    }
+    problems = []
+    if drill["state"] == "aborted":
+        problems.append(f"the drill was aborted: {drill['abort_reason']}")
+    elif drill["state"] != "completed":
+        problems.append(f"node {drill['node']} did not report back after the fault; check its log")
+    for keys, problem in (
+        (verification.lost, "acknowledged writes are missing"),
+        (verification.unverified, "acknowledged writes could not be read back"),
+        (load.stale_reads, "reads returned stale data"),
+    ):
+        if keys:
+            problems.append(f"{len(keys)} {problem}, such as {', '.join(keys[:KEYS_SHOWN_MAX])}")
+    if not load.acknowledged:
+        problems.append("no write was acknowledged")
+    problems += [
+        f"{name} stopped for {each.longest_gap_seconds:.2f} s, longer than -max-gap ({max_gap_seconds:g} s)"
+        for name, each in figures.items()
+        if each.longest_gap_seconds > max_gap_seconds
+    ]
+    return {
+        **{name: drill[name] for name in ("kind", "seconds", "start_time", "state", "node", "successor")},
+        **{name: each._asdict() for name, each in figures.items()},
+        "acknowledged_writes": len(load.acknowledged),
+        "lost_writes": len(verification.lost),
+        "unverified_writes": len(verification.unverified),
+        "stale_reads": len(load.stale_reads),
+        "max_gap_seconds": max_gap_seconds,
+        "passed": not problems,
+        "problems": problems,
+    }
+
+
+def format_report(report: Body) -> str:
+    """Format a report for people."""
+    lines = [f"{name:<8}{_format_figures(Figures(**report[name]))}" for name in ("reads", "writes")]
+    if report["successor"] not in {"", report["node"]}:
+        lines.append(f"leader  {report['successor']} took over from {report['node']}")
+    elif report["state"] == "completed":
+        advice = "; a longer silence (-seconds) causes one" if report["kind"] == "silence" else ""
+        lines.append(f"leader  {report['node']} is still active, so there was no lasting failover{advice}")
+    lines.append("")
+    if report["passed"]:
+        lines.append(
+            f"Passed: all {report['acknowledged_writes']} acknowledged writes were read back,"
+            f" and no gap exceeded {report['max_gap_seconds']:g} s."
+        )
+    return "\n".join([*lines, *(f"Failed: {problem}." for problem in report["problems"])])
+
+
+def _format_figures(figures: Figures) -> str:
+    failures = ", ".join(
+        f"{count} got {cause}" if cause == NO_RESPONSE else f"{count} failed with {cause}"
+        for cause, count in figures.failures.items()
+    )
+    return f"{figures.requests}, {failures or 'none failed'}, longest gap {figures.longest_gap_seconds:.2f} s"

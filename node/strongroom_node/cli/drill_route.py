@@ -1,0 +1,72 @@
+"""Chooses the addresses through which a failover drill sends its load."""
+
+import ipaddress
+import socket
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+from strongroom_node.client.client import Client
+from strongroom_node.client.errors import ClientError
+from strongroom_node.client.transport import PORTS
+
+PROBE_TIMEOUT_SECONDS = 3.0
+
+
+def is_active_node(client: Client, active_node: str, api_addresses: Mapping[str, str]) -> bool:
+    """Check whether the client's address leads straight to the active node, and not to a load balancer.
+
+    A load balancer may also send every request to the active node, so the address itself decides: it resolves to that
+    node's own `api_addr`, or it is the node's local listener. An `api_addr` that nodes share is a load balancer's.
+    """
+    own_address = api_addresses.get(active_node, "")
+    if not own_address or list(api_addresses.values()).count(own_address) > 1:
+        return False
+    if client.settings.address.startswith("unix:"):
+        return _reports_active(client)
+    (hosts, port), (node_hosts, node_port) = _resolve(client.settings.address), _resolve(own_address)
+    if port != node_port:
+        return False
+    is_local = any(ipaddress.ip_address(host).is_loopback for host in hosts)
+    return bool(hosts and hosts <= node_hosts) or (is_local and _reports_active(client))
+
+
+def find_reachable_standbys(client: Client, active_node: str, api_addresses: Mapping[str, str]) -> list[str]:
+    """List the `api_addr` of each standby that is unsealed, reachable from here, and in the client's cluster.
+
+    The token will be sent there, so a client that uses TLS never gets a plain HTTP address.
+    """
+    schemes = ("https://",) if client.settings.address.startswith("https:") else ("https://", "http://")
+    cluster_id = _read_cluster_id(client, client.settings.address)
+    return [
+        address
+        for node_id, address in sorted(api_addresses.items())
+        if node_id != active_node and address.startswith(schemes)
+        if cluster_id and _read_cluster_id(client, address) == cluster_id
+    ]
+
+
+def _read_cluster_id(client: Client, address: str) -> str:
+    """Read the cluster ID without a token; empty if the node is sealed or unreachable."""
+    try:
+        probe = client.with_token("").with_settings(address=address, timeout_seconds=PROBE_TIMEOUT_SECONDS)
+        status = probe.call("GET", "sys/seal-status").data()
+    except ClientError:
+        return ""
+    return "" if status.get("sealed") else str(status.get("cluster_id") or "")
+
+
+def _reports_active(client: Client) -> bool:
+    return bool(client.call("GET", "sys/leader").data().get("is_self"))
+
+
+def _resolve(address: str) -> tuple[set[str], int]:
+    """Resolve an address to its IP addresses and port; no addresses if the name is unknown."""
+    try:
+        url = urlsplit(address)
+        port = url.port or PORTS.get(url.scheme, 0)
+    except ValueError:
+        return set(), 0
+    try:
+        return {str(entry[4][0]) for entry in socket.getaddrinfo(url.hostname, port, type=socket.SOCK_STREAM)}, port
+    except (OSError, UnicodeError):
+        return set(), port

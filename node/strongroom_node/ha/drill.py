@@ -1,0 +1,288 @@
+"""Runs failover drills: the active node steps down or goes silent, and recovers without help from the caller."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Final, Protocol
+
+import structlog
+from msgspec import DecodeError, msgpack
+from msgspec.structs import replace
+
+from strongroom_cluster.port import ClusterStore
+from strongroom_node.ha.drill_record import (
+    MOUNT_PATH,
+    WARMUP_SECONDS,
+    DrillKind,
+    DrillRecord,
+    Standbys,
+    check_cooldown,
+    check_tolerance,
+    format_nodes,
+)
+from strongroom_node.ha.gateway import KIND, Gateway
+from strongroom_node.ha.moving import ADDRESS
+from strongroom_node.ha.restorer import Restorer
+from strongroom_node.ha.roster import Roster
+from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.running import Running
+from strongroom_storage.errors import StorageError
+
+_log = structlog.get_logger("core.drill")
+
+OUTCOME: Final = {KIND: "drill"}
+"""Header of the message in which the drilled node reports the outcome to the active node."""
+
+PROBE_INTERVAL_SECONDS: Final = 0.25
+PROBE_TIMEOUT_SECONDS: Final = 2.0
+"""A frozen standby is noticed after this time, a dead or sealed one at the next probe."""
+
+RETRY_INTERVAL_SECONDS: Final = 0.1
+EXPIRY_POLL_SECONDS: Final = 1.0
+_KEY: Final = "drill"
+_RESTORING: Final = "a snapshot is being restored"
+
+
+class DrillCluster(Protocol):
+    """The parts of a cluster that a drill uses, on either storage."""
+
+    @property
+    def store(self) -> ClusterStore:
+        """The storage of this node."""
+        ...
+
+    @property
+    def gateway(self) -> Gateway:
+        """The route to the active node."""
+        ...
+
+    @property
+    def roster(self) -> Roster:
+        """The addresses of all nodes."""
+        ...
+
+    @property
+    def restorer(self) -> Restorer:
+        """The snapshot restore, if one is running."""
+        ...
+
+    def list_standbys(self) -> Standbys:
+        """List the nodes that could take over from this active node."""
+        ...
+
+    async def step_down(self) -> None:
+        """Transfer leadership. Raises Unavailable if no node takes over."""
+        ...
+
+
+class MountMoves(Protocol):
+    """Enables and disables mounts."""
+
+    async def enable(self, mount: Mount) -> None:
+        """Put a new mount into service."""
+        ...
+
+    async def disable(self, mount: Mount) -> None:
+        """Remove a mount with its data."""
+        ...
+
+
+class Drills:
+    """The drills of one node. The record is replicated, so whichever node is active can report and clean up.
+
+    `find_mount` returns the mount at a path, and `now` returns Unix seconds.
+    """
+
+    def __init__(
+        self,
+        cluster: DrillCluster,
+        moves: MountMoves,
+        find_mount: Callable[[str], Mount | None],
+        now: Callable[[], float],
+    ) -> None:
+        self.node_id = cluster.store.settings.node_id
+        self.roster = cluster.roster
+        self._cluster = cluster
+        self._view = cluster.store.barrier.view("core/")
+        self._moves = moves
+        self._find_mount = find_mount
+        self._now = now
+        self._lock = asyncio.Lock()  # peers accept few connections from one node, and a mount is removed only once
+        self._started = asyncio.Event()
+        self._tasks = Running()
+
+    def read_latest(self) -> DrillRecord | None:
+        """Read the record of the latest drill, if there was one."""
+        return self._view.get_checked(_KEY, _decode)
+
+    def find_mount(self, record: DrillRecord) -> Mount | None:
+        """Find the temporary mount of a drill. An operator's own mount at that path is never returned."""
+        mount = self._find_mount(MOUNT_PATH)
+        return mount if mount is not None and mount.accessor == record.id else None
+
+    # --- on the active node
+
+    async def find_blocker(self) -> str:
+        """Return why a drill would be rejected now, or an empty string."""
+        async with self._lock:
+            return (await self._check_guards())[0]
+
+    async def start(self, kind: DrillKind, seconds: int, create_mount: Callable[[], Mount]) -> DrillRecord:
+        """Enable the temporary mount and schedule the fault. Raises BadRequest if a guard rejects the drill."""
+        async with self._lock:
+            blocker, standbys = await self._check_guards()
+            if blocker:
+                raise BadRequest(f"drill rejected: {blocker}")
+            await self._remove_mount()
+            mount = create_mount()
+            record = DrillRecord(
+                id=mount.accessor, kind=kind, seconds=seconds, node_id=self.node_id, start_time=self._now()
+            )
+            # The record comes first: after a crash in between, no mount exists that nothing would remove.
+            with self._view.transaction() as tx:
+                tx.put(_KEY, msgpack.encode(record))
+            await tx.commit()
+            self._started.set()
+            await self._moves.enable(mount)
+        _log.warning("drill started", kind=kind, seconds=seconds)
+        self._tasks.begin("drill", self._run(record, standbys))
+        return record
+
+    async def finish(self) -> None:
+        """Remove the temporary mount now, and cancel a fault that has not begun."""
+        async with self._lock:
+            await self._close("the operator cancelled it")
+
+    async def expire(self) -> None:
+        """Clean up after drills whose caller never finished them. Runs until cancelled."""
+        while True:
+            self._started.clear()
+            async with self._lock:
+                record = self.read_latest()
+                is_pending = record is not None and not record.is_expired(self._now())
+                if not is_pending:
+                    await self._close("the drilled node never reported the outcome")
+            if is_pending:
+                await asyncio.sleep(EXPIRY_POLL_SECONDS)
+            else:
+                await self._started.wait()
+
+    async def receive_outcome(self, payload: bytes) -> None:
+        """Store the outcome that the drilled node sends. Raises BadRequest."""
+        try:
+            drill_id, abort_reason = msgpack.decode(payload, type=tuple[str, str])
+        except DecodeError as error:
+            raise BadRequest("the outcome of a drill cannot be decoded") from error
+        await self._store_outcome(drill_id, abort_reason)
+
+    async def _check_guards(self) -> tuple[str, Mapping[str, str]]:
+        """Return what blocks a drill, and the standbys that must stay up during it."""
+        if self._cluster.restorer.is_busy:
+            return _RESTORING, {}
+        if blocker := check_cooldown(self.read_latest(), self._now()):
+            return blocker, {}
+        standbys = self._cluster.list_standbys()
+        # Autopilot needs ten seconds to notice a dead node, so each standby is also probed now.
+        unavailable = standbys.unhealthy.union(await self._find_unreachable(standbys.addresses))
+        available = {node_id: address for node_id, address in standbys.addresses.items() if node_id not in unavailable}
+        return check_tolerance(standbys, available), available
+
+    async def _close(self, abort_reason: str) -> None:
+        record = self.read_latest()
+        if record is not None and record.state == "running":
+            await self._store_outcome(record.id, abort_reason)
+        await self._remove_mount()
+
+    async def _remove_mount(self) -> None:
+        record = self.read_latest()
+        if record is not None and (mount := self.find_mount(record)) is not None:
+            await self._moves.disable(mount)
+
+    async def _store_outcome(self, drill_id: str, abort_reason: str) -> None:
+        with self._view.transaction() as tx:
+            record = tx.get_checked(_KEY, _decode)
+            if record is None or record.id != drill_id or record.state != "running":
+                return
+            state = "aborted" if abort_reason else "completed"
+            ended = replace(record, state=state, abort_reason=abort_reason, successor_id=self.node_id)
+            tx.put(_KEY, msgpack.encode(ended))
+        await tx.commit()
+
+    # --- on the drilled node
+
+    async def stop(self) -> None:
+        """End a running fault at once, before this node is sealed or stopped."""
+        await self._tasks.stop()
+
+    async def _run(self, record: DrillRecord, standbys: Mapping[str, str]) -> None:
+        await asyncio.sleep(WARMUP_SECONDS)
+        abort_reason = (
+            await self._check_standbys(standbys) or self._recheck(record) or await self._inject_fault(record, standbys)
+        )
+        if abort_reason:
+            _log.warning("drill aborted", kind=record.kind, reason=abort_reason)
+        else:
+            _log.info("drill completed", kind=record.kind)
+        await self._report_outcome(record, abort_reason)
+
+    def _recheck(self, record: DrillRecord) -> str:
+        """Return what has happened during the warm-up that forbids the fault, or an empty string."""
+        if not self._cluster.store.log.is_active or self._cluster.store.barrier.is_sealed:
+            return f"node {self.node_id} lost leadership before the fault"
+        if self._cluster.restorer.is_busy:
+            return _RESTORING
+        return "" if self.read_latest() == record else "the operator cancelled it"
+
+    async def _inject_fault(self, record: DrillRecord, standbys: Mapping[str, str]) -> str:
+        """Cause the failover. Return the reason if the drill was aborted."""
+        if record.kind == "step-down":
+            try:
+                await self._cluster.step_down()
+            except Unavailable as error:
+                return str(error)
+            return ""
+        _log.warning("node is silent for a drill", seconds=record.seconds)
+        self._cluster.store.set_silent(is_silent=True)
+        try:
+            return await self._watch_standbys(standbys, record.seconds)
+        finally:
+            self._cluster.store.set_silent(is_silent=False)
+
+    async def _watch_standbys(self, standbys: Mapping[str, str], seconds: float) -> str:
+        """Wait for `seconds`, or return the reason as soon as a standby fails."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not (failure := await self._check_standbys(standbys)):  # noqa: ASYNC110  -- probes are polls
+                    await asyncio.sleep(PROBE_INTERVAL_SECONDS)
+                return failure
+        return ""
+
+    async def _check_standbys(self, standbys: Mapping[str, str]) -> str:
+        unreachable = await self._find_unreachable(standbys)
+        return f"another node failed: {format_nodes(unreachable, standbys)}" if unreachable else ""
+
+    async def _find_unreachable(self, standbys: Mapping[str, str]) -> list[str]:
+        probe = self._cluster.store.peering.probe
+        async with asyncio.TaskGroup() as group:
+            probes = {
+                node_id: group.create_task(probe(node_id, address, ADDRESS, PROBE_TIMEOUT_SECONDS))
+                for node_id, address in standbys.items()
+            }
+        return sorted(node_id for node_id, task in probes.items() if not task.result())
+
+    async def _report_outcome(self, record: DrillRecord, abort_reason: str) -> None:
+        """Have the active node store the outcome. Its arrival also proves that this node has rejoined."""
+        while not record.is_expired(self._now()):
+            with suppress(RequestError, StorageError):
+                if self._cluster.store.log.is_active:
+                    await self._store_outcome(record.id, abort_reason)
+                    return
+                response = await self._cluster.gateway.send(OUTCOME, msgpack.encode((record.id, abort_reason)))
+                if response.status < 500:
+                    return
+            await asyncio.sleep(RETRY_INTERVAL_SECONDS)
+
+
+def _decode(packed: bytes) -> DrillRecord:
+    return msgpack.decode(packed, type=DrillRecord)

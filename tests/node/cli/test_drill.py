@@ -1,0 +1,180 @@
+"""`operator drill` against a fake server that can lose writes."""
+
+import io
+import json
+
+import pytest
+from support.fake_vault import Answer, Asked, FakeVault, running_fake
+
+from strongroom_node.cli import drill_load
+from strongroom_node.cli.commands import drill
+from strongroom_node.cli.drill_load import Figures, Sample, summarize
+from strongroom_node.cli.drill_route import find_reachable_standbys, is_active_node
+from strongroom_node.cli.progress import Progress
+from strongroom_node.client.client import Client
+from strongroom_node.client.settings import Settings
+
+MOUNT = "strongroom-drill/"
+STARTED = {
+    "id": "kv_1", "kind": "step-down", "seconds": 0, "warmup_seconds": 0, "node": "n0", "successor": "",
+    "state": "running", "abort_reason": "", "mount": MOUNT, "start_time": "T0", "expire_time": "T1",
+}  # fmt: skip
+
+
+class FakeCluster(FakeVault):
+    """Stores the drill's writes except `lost_key`, and ends the drill with `outcome` after three of them."""
+
+    def __init__(self):
+        super().__init__()
+        self.values = {}
+        self.lost_key = self.reason = ""
+        self.write_status = 204
+        self.api_addresses = {"n0": "http://127.0.0.1:1"}
+        self.outcome = {"state": "completed", "successor": "n1"}
+        self.answer("POST", "sys/drill", {"data": STARTED})
+        self.answer("DELETE", "sys/drill", status=204)
+        self.answer("GET", "sys/seal-status", {"sealed": False, "cluster_id": "c1"})
+
+    def respond(self, asked: Asked) -> Answer:
+        if (asked.method, asked.path) == ("GET", "sys/drill"):
+            latest = STARTED | self.outcome if len(self.values) > 2 else None
+            status = {"ready": not self.reason, "reason": self.reason, "active_node": "n0", "mount": MOUNT}
+            return reply({"data": status | {"api_addresses": self.api_addresses, "latest": latest}})
+        if not asked.path.startswith(MOUNT):
+            return super().respond(asked)
+        if asked.method == "GET":
+            return reply({"data": self.values[asked.path]}) if asked.path in self.values else reply({"errors": []}, 404)
+        if self.write_status == 204 and asked.path != MOUNT + self.lost_key:
+            self.values[asked.path] = asked.json
+        return Answer(self.write_status)
+
+
+def reply(body, status=200):
+    return Answer(status, json.dumps(body).encode())
+
+
+@pytest.fixture
+def vault(monkeypatch):
+    monkeypatch.setattr(drill, "SETTLE_SECONDS", 0.01)
+    monkeypatch.setattr(drill, "POLL_INTERVAL_SECONDS", 0.01)
+    monkeypatch.setattr(drill_load, "INTERVAL_SECONDS", 0.02)
+    with running_fake(vault=FakeCluster()) as fake:
+        yield fake
+
+
+def run_drill(strongroom, *words):
+    return strongroom("operator", "drill", "step-down", "-yes", "-max-gap=5m", *words)
+
+
+def test_without_yes_only_the_plan_is_printed(strongroom, vault):
+    outcome = strongroom("operator", "drill", "silence", "-seconds=4")
+    assert outcome.code == 2
+    assert "the active node, n0 at http://127.0.0.1:1, goes silent for 4 s" in outcome.out
+    assert "add -yes" in outcome.out
+    assert json.loads(strongroom("operator", "drill", "silence", "-format=json").out)["addresses"] == [vault.address]
+    assert "POST sys/drill" not in vault.paths()
+
+
+def test_a_passing_drill_reports_the_failover_and_removes_the_mount(strongroom, vault):
+    outcome = run_drill(strongroom)
+    assert (outcome.code, outcome.err) == (0, "")
+    assert "leader  n1 took over from n0" in outcome.out
+    assert f"Passed: all {len(vault.values)} acknowledged writes were read back" in outcome.out
+    assert vault.paths()[-1] == "DELETE sys/drill"
+
+
+def test_a_lost_write_fails_the_drill(strongroom, vault):
+    vault.lost_key = "key-1"
+    outcome = run_drill(strongroom, "-format=json")
+    report = json.loads(outcome.out)
+    assert (outcome.code, report["passed"], report["lost_writes"]) == (1, False, 1)
+    assert "1 acknowledged writes are missing, such as key-1" in report["problems"]
+
+
+def test_a_gap_above_the_limit_fails_the_drill(strongroom):
+    outcome = run_drill(strongroom, "-max-gap=1us")
+    assert outcome.code == 1
+    assert "Failed: writes stopped for" in outcome.out
+
+
+def test_an_aborted_drill_fails_with_the_servers_reason(strongroom, vault):
+    vault.outcome = {"state": "aborted", "abort_reason": "another node failed: n2"}
+    outcome = run_drill(strongroom)
+    assert outcome.code == 1
+    assert "aborted: another node failed: n2" in outcome.out
+
+
+def test_errors_never_use_the_exit_code_of_a_pending_plan(strongroom, vault):
+    vault.reason = "a snapshot is being restored"
+    outcome = run_drill(strongroom)
+    assert (outcome.code, outcome.err) == (1, "Drill rejected: a snapshot is being restored.\n")
+    assert run_drill(strongroom, "-address=nonsense").code == 1
+    assert run_drill(strongroom, "-address=https://127.0.0.1:1", "-ca-cert=/nonexistent").code == 1
+
+
+def test_a_token_that_cannot_use_the_mount_starts_no_drill(strongroom, vault):
+    vault.answer("POST", "sys/capabilities-self", {"data": {"capabilities": ["read"]}})
+    outcome = run_drill(strongroom)
+    assert outcome.code == 1
+    assert strongroom("operator", "drill", "silence", "-output-policy").out in outcome.err
+    assert "POST sys/drill" not in vault.paths()
+
+
+def test_a_denied_first_write_cancels_the_drill(strongroom, vault):
+    vault.write_status = 403
+    assert "Drill cancelled" in run_drill(strongroom).err
+    assert vault.paths()[-1] == "DELETE sys/drill"
+
+
+@pytest.mark.parametrize(
+    "words", [["kill"], ["silence", "-seconds=31"], ["step-down", "-seconds=3"], ["silence", "-max-gap=0"]]
+)
+def test_bad_arguments_send_nothing(strongroom, vault, words):
+    assert strongroom("operator", "drill", *words, "-yes").code == 1
+    assert vault.asked == []
+
+
+def test_a_silence_is_not_measured_through_the_silent_node(strongroom, vault):
+    with running_fake(vault=FakeCluster()) as standby:
+        vault.api_addresses = {"n0": vault.address, "n1": standby.address}
+        assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence").out
+        assert f"through {vault.address}\n" in strongroom("operator", "drill", "step-down").out
+        assert not any("X-Vault-Token" in asked.headers for asked in standby.asked)
+        standby.answers["GET", "sys/seal-status"] = [reply({"sealed": False, "cluster_id": "other"})]
+        assert "with -via" in strongroom("operator", "drill", "silence").err
+        assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence", "-via", standby.address).out
+
+
+def test_an_api_address_that_nodes_share_belongs_to_a_load_balancer(vault):
+    client = Client(Settings(address=vault.address))
+    assert is_active_node(client, "n0", {"n0": vault.address, "n1": "http://127.0.0.1:1"})
+    assert not is_active_node(client, "n0", {"n0": vault.address, "n1": vault.address})
+    assert not is_active_node(client, "n1", {"n0": vault.address, "n1": "http://127.0.0.1:1"})
+
+
+def test_a_tls_client_is_never_sent_to_a_plain_address(vault, monkeypatch):
+    monkeypatch.setattr("strongroom_node.cli.drill_route._read_cluster_id", lambda *_: "c1")
+    addresses = {"n0": "https://127.0.0.1:1", "n1": vault.address, "n2": "https://127.0.0.1:2"}
+    assert find_reachable_standbys(Client(Settings(address=addresses["n0"])), "n0", addresses) == [addresses["n2"]]
+
+
+@pytest.mark.parametrize(
+    ("samples", "expected"),
+    [
+        ([Sample(1), Sample(3, "503"), Sample(9), Sample(7)], Figures(4, {"503": 1}, 6)),
+        ([Sample(1), Sample(2), Sample(15)], Figures(3, {}, 8)),
+        ([], Figures(0, {}, 10)),
+    ],
+)
+def test_the_longest_gap_includes_an_outage_that_never_ends(samples, expected):
+    assert summarize(samples, 0, 10) == expected
+
+
+def test_the_progress_bar_is_shown_only_on_a_terminal():
+    pipe, terminal = io.StringIO(), io.StringIO()
+    terminal.isatty = lambda: True
+    for stream in (pipe, terminal):
+        with Progress(stream) as progress:
+            progress.show_bar("Recovering", 0.5)
+    assert pipe.getvalue() == ""
+    assert f"[{'#' * 15}{'.' * 15}]  50% Recovering" in terminal.getvalue()

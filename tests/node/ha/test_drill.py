@@ -1,0 +1,166 @@
+"""The life cycle of a drill, over a real store and mount table, with fake peers and a fake clock."""
+
+import asyncio
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+from support.node import running_node
+
+from strongroom_node.ha import drill
+from strongroom_node.ha.drill import Drills
+from strongroom_node.ha.drill_record import MOUNT_PATH, Standbys
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.system.mounting import new_mount
+
+
+class FakeCluster:
+    """An active node `n0` with two standbys. `events` lists the faults in order."""
+
+    def __init__(self, node):
+        self.node = node
+        self.reachable = {"n1", "n2"}
+        self.unhealthy = frozenset()
+        self.can_step_down = True
+        self.events = []
+        self.store = self.peering = self
+        self.barrier, self.log = node.core.store.barrier, node.core.store.log
+        self.settings = SimpleNamespace(node_id="n0")
+        self.restorer = SimpleNamespace(is_busy=False)
+        self.roster = None
+        self.drills = Drills(self, node.core.moves, node.core.parts.mounts.get, node.now)
+
+    def list_standbys(self):
+        return Standbys({"n1": "one:8201", "n2": "two:8201"}, 2, self.unhealthy)
+
+    async def probe(self, node_id, *_):
+        return node_id in self.reachable
+
+    async def step_down(self):
+        if not self.can_step_down:
+            raise Unavailable("no other voter could take over")
+        self.events.append("step-down")
+
+    def set_silent(self, *, is_silent):
+        self.events.append("silent" if is_silent else "audible")
+
+    async def start(self, kind, seconds=0):
+        create_mount = partial(new_mount, self.node.core.parts, MOUNT_PATH, {"type": "kv"}, is_auth=False)
+        return await self.drills.start(kind, seconds, create_mount)
+
+    @property
+    def has_mount(self):
+        return self.node.core.parts.mounts.get(MOUNT_PATH) is not None
+
+    async def wait_for_outcome(self):
+        await wait_until(lambda: self.drills.read_latest().state != "running")
+        return self.drills.read_latest()
+
+
+async def wait_until(condition):
+    async with asyncio.timeout(30):
+        while not condition():
+            await asyncio.sleep(0.002)
+
+
+@pytest.fixture
+async def cluster(monkeypatch):
+    for name in ("WARMUP_SECONDS", "PROBE_INTERVAL_SECONDS", "EXPIRY_POLL_SECONDS"):
+        monkeypatch.setattr(drill, name, 0.002)
+    async with running_node() as node:
+        fake = FakeCluster(node)
+        expiry = asyncio.create_task(fake.drills.expire())
+        yield fake
+        expiry.cancel()
+        await asyncio.wait([expiry])
+        await fake.drills.stop()
+
+
+async def test_a_silence_ends_on_its_own_timer_and_the_mount_expires(cluster):
+    await cluster.start("silence", 1)
+    assert (await cluster.wait_for_outcome()).state == "completed"
+    assert cluster.events == ["silent", "audible"]
+    assert cluster.has_mount
+    with pytest.raises(BadRequest, match="less than a minute ago"):
+        await cluster.start("step-down")
+    cluster.node.time += 63
+    await wait_until(lambda: not cluster.has_mount)
+    assert await cluster.drills.find_blocker() == ""
+
+
+async def test_a_silence_stops_when_a_standby_fails(cluster):
+    await cluster.start("silence", 3000)
+    await wait_until(lambda: cluster.events)
+    cluster.reachable.remove("n2")
+    assert (await cluster.wait_for_outcome()).abort_reason == "another node failed: n2 at two:8201"
+    assert cluster.events == ["silent", "audible"]
+
+
+async def test_sealing_ends_a_silence(cluster):
+    await cluster.start("silence", 3000)
+    await wait_until(lambda: cluster.events)
+    await cluster.drills.stop()
+    assert cluster.events == ["silent", "audible"]
+
+
+SPOILERS = {
+    "n1": lambda cluster: cluster.reachable.remove("n1"),
+    "snapshot is being restored": lambda cluster: setattr(cluster.restorer, "is_busy", True),
+}
+
+
+@pytest.mark.parametrize("reason", SPOILERS)
+async def test_a_guard_rejects_the_drill_before_anything_changes(cluster, reason):
+    SPOILERS[reason](cluster)
+    with pytest.raises(BadRequest, match=reason):
+        await cluster.start("step-down")
+    assert cluster.drills.read_latest() is None
+    assert not cluster.has_mount
+
+
+@pytest.mark.parametrize("reason", SPOILERS)
+async def test_the_guards_are_checked_again_just_before_the_fault(cluster, reason):
+    await cluster.start("step-down")
+    SPOILERS[reason](cluster)
+    assert reason in (await cluster.wait_for_outcome()).abort_reason
+    assert cluster.events == []
+
+
+async def test_a_reachable_standby_that_autopilot_calls_unhealthy_does_not_count(cluster):
+    cluster.unhealthy = frozenset({"n2"})
+    assert "unhealthy: n2" in await cluster.drills.find_blocker()
+
+
+async def test_only_one_of_two_concurrent_drills_starts(cluster):
+    results = await asyncio.gather(cluster.start("step-down"), cluster.start("step-down"), return_exceptions=True)
+    assert sum(isinstance(result, BadRequest) for result in results) == 1
+
+
+async def test_a_failed_step_down_aborts_the_drill(cluster):
+    cluster.can_step_down = False
+    await cluster.start("step-down")
+    assert (await cluster.wait_for_outcome()).abort_reason == "no other voter could take over"
+
+
+async def test_finishing_during_the_warmup_cancels_the_fault(cluster):
+    await cluster.start("step-down")
+    is_finished = asyncio.Event()
+    cluster.probe = lambda *_: is_finished.wait()
+    await cluster.drills.finish()
+    is_finished.set()
+    await cluster.drills._tasks.join()
+    assert cluster.drills.read_latest().abort_reason == "the operator cancelled it"
+    assert cluster.events == []
+    assert not cluster.has_mount
+
+
+async def test_an_operators_own_mount_at_that_path_is_never_removed(cluster):
+    await cluster.start("step-down")
+    await cluster.wait_for_outcome()
+    await cluster.drills.finish()
+    await cluster.node.ask("update", "sys/mounts/strongroom-drill", type="kv")
+    await cluster.drills.finish()
+    cluster.node.time += 63
+    with pytest.raises(BadRequest, match="already in use"):
+        await cluster.start("step-down")
+    assert cluster.has_mount

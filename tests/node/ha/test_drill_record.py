@@ -1,0 +1,32 @@
+import pytest
+
+from strongroom_node.ha.drill_record import DrillRecord, Standbys, check_cooldown, check_tolerance
+
+
+def build_record(state="completed"):
+    return DrillRecord(id="kv_1", kind="silence", seconds=8, node_id="n0", start_time=1000, state=state)
+
+
+@pytest.mark.parametrize(
+    ("state", "now", "blocker"),
+    [
+        ("running", 1001, "another drill is running; retry in 69 s"),
+        ("completed", 1069.5, "the last drill was less than a minute ago; retry in 1 s"),
+        ("aborted", 1010, "the last drill was less than a minute ago; retry in 60 s"),
+        ("completed", 1070, ""),
+        ("running", 1070, ""),
+    ],
+)
+def test_the_cooldown_lasts_a_minute_from_the_end_of_the_fault(state, now, blocker):
+    assert check_cooldown(build_record(state), now) == blocker
+
+
+def test_a_clock_that_was_set_back_does_not_block_drills_for_long():
+    assert check_cooldown(build_record(), 995)
+    assert not check_cooldown(build_record(), 100)
+
+
+def test_tolerance_needs_enough_standbys_and_names_the_missing_ones():
+    standbys = Standbys({"a": "a:1", "b": "b:1", "c": "c:1", "d": "d:1"}, required=3)
+    assert check_tolerance(standbys, {"a", "b", "d"}) == ""
+    assert check_tolerance(standbys, {"a", "c"}).endswith("it has 2 (down, sealed or unhealthy: b at b:1, d at d:1)")
