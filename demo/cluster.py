@@ -58,6 +58,7 @@ def start(nodes: Nodes) -> None:
     nodes.active()
     for node in nodes.nodes:
         nodes.wait(lambda node=node: node.health() in {200, 429}, f"{node.name} serves")
+    nodes.wait_for_voters((nodes.run / "token").read_text().strip())
 
 
 def tell(nodes: Nodes) -> None:
@@ -72,6 +73,7 @@ root token     in {where}/token, readable by you only
 logs           {where}/node-1.log and so on
 try            export VAULT_ADDR={nodes.front} VAULT_TOKEN=$(cat {where}/token)
                .venv/bin/strongroom operator members
+drill          {nodes.drill_command}
 stop           make stop-cluster""")
 
 

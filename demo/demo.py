@@ -111,14 +111,9 @@ def join_the_others(nodes: Nodes, shares: list[str], token: str) -> None:
         detail(f"{node.name} was started with `retry_join`, and proves by the same shares that it may join:")
         unseal(node, shares)
         nodes.wait(lambda node=node: node.health() in SERVES, f"{node.name} serves")
-    nodes.wait(lambda: _voters(nodes, token) == len(nodes.nodes), "every node votes")
+    nodes.wait_for_voters(token)
     say("")
     detail(command(first.address, token, "operator", "raft", "list-peers"))
-
-
-def _voters(nodes: Nodes, token: str) -> int:
-    client = hvac.Client(url=nodes.nodes[0].address, token=token)
-    return sum(server["voter"] for server in client.sys.read_raft_config()["data"]["config"]["servers"])
 
 
 def write_and_read_with_hvac(nodes: Nodes, token: str, password: str) -> None:
@@ -302,6 +297,7 @@ The servers keep running.
   try         export VAULT_ADDR={nodes.front} VAULT_TOKEN=$(cat {where}/token)
               .venv/bin/strongroom kv get -mount=secret team/db
               .venv/bin/strongroom operator members
+  drill       {nodes.drill_command}
   stop        make stop-demo""")
 
 

@@ -18,6 +18,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import hvac
+import hvac.exceptions
+
 if TYPE_CHECKING:
     from postgres import Postgres
 
@@ -132,6 +135,14 @@ class Nodes:
             return None
         return nodes
 
+    @property
+    def drill_command(self) -> str:
+        """A command line that rehearses a failover of this cluster, to be pasted in the project folder."""
+        token_file = self.run.relative_to(PROJECT) / "token"
+        return (
+            f"VAULT_ADDR={self.front} VAULT_TOKEN=$(cat {token_file}) .venv/bin/strongroom operator drill silence -yes"
+        )
+
     def _look(self) -> None:
         ports = json.loads((self.run / "ports").read_text())
         self.front = f"http://127.0.0.1:{ports['front']}"
@@ -228,6 +239,18 @@ class Nodes:
         return bool(running)
 
     # --- looking
+
+    def wait_for_voters(self, token: str) -> None:
+        """Wait until autopilot has promoted every node; before that, the cluster survives no failure."""
+        client = hvac.Client(url=self.nodes[0].address, token=token)
+
+        def all_vote() -> bool:
+            with contextlib.suppress(hvac.exceptions.VaultDown):  # during an election
+                servers = client.sys.read_raft_config()["data"]["config"]["servers"]
+                return sum(server["voter"] for server in servers) == len(self.nodes)
+            return False
+
+        self.wait(all_vote, "every node votes")
 
     def active(self) -> Node:
         """The node that is active, once there is one."""
