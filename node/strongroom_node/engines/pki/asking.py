@@ -1,6 +1,6 @@
 """Convert a request and its CSR into the one form that `decide` takes."""
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from ipaddress import ip_address
 from typing import Any, Final
 
@@ -9,15 +9,18 @@ from cryptography.x509.oid import NameOID
 
 from strongroom_node.engines.pki import der
 from strongroom_node.engines.pki.constraints import ASKED_CHARACTERS_MAX, NAMES_MAX, Asked
-from strongroom_node.engines.pki.csr import CSR, CSR_BYTES_MAX
+from strongroom_node.engines.pki.csr import CSR, CSR_BYTES_MAX, read_csr
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.extensions import DNS, EMAIL, IP, OTHER_NAME, URI
 from strongroom_node.engines.pki.lifetimes import Wish
 from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.together import alone
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
 from strongroom_node.sdk.request import Request
 
+_INLINE_CSR_CHARACTERS_MAX: Final = 4 << 10
+"""A CSR of this size takes at most about two milliseconds to parse. Most have less than half of it."""
 _GLOB: Final = "*"
 _UNSUPPORTED_TYPES: Final = {
     OTHER_NAME: "otherName (not UTF-8)",
@@ -52,6 +55,13 @@ FIELDS: Final[dict[str, Field]] = {
     "not_before": Text("When it begins, as 2030-01-31T00:00:00Z."),
     "not_after": Text("When it ends, in place of `ttl`."),
 }
+
+
+def load_csr(engine: PKIEngine, text: str) -> Awaitable[CSR]:
+    """Parse and verify a CSR in PEM, in a thread if it is large. Raises BadRequest."""
+    steps = read_csr(text)
+    is_large = len(text) > _INLINE_CSR_CHARACTERS_MAX
+    return engine.system.run_blocking(alone, steps) if is_large else engine.together.follow(steps)
 
 
 def collect_names(request: Request, role: Role, csr: CSR | None = None, *, is_verbatim: bool = False) -> Asked:

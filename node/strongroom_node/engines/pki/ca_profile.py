@@ -122,6 +122,7 @@ def build_ca_contents(
     """Build the contents of a CA certificate, and return its path length too. Raises BadRequest.
 
     `issuer_limit` is the issuer's path length. The subject, extensions and constraints of `csr` are copied.
+    A thousand name constraints take 15 ms, so call this in a thread.
     """
     contents = leaf_contents(role, allowed, addresses, csr)
     path_length = choose_path_length(request, issuer_limit, csr)

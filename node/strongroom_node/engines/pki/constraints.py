@@ -181,19 +181,21 @@ def _classify_names(
     """Sort the requested names, the common name included, by SAN type. Also return warnings and syntax errors."""
     warnings: list[str] = []
     refusals: list[Refusal] = []
-    hosts, emails, addresses = set(), set(), [written_address(text) or text for text in asked.addresses]
+    hosts, emails, addresses = [], [], [written_address(text) or text for text in asked.addresses]
     common = [(asked.common_name, True)] if asked.common_name and not asked.exclude_common_name else []
-    for name, is_common in [*common, *((name, False) for name in asked.names)]:
+    others = [(name, False) for name in asked.names]
+    for name, is_common in [*others, *common] if asked.source == "CSR" else [*common, *others]:
         if "@" in name:
-            if not is_common or is_mailbox(name) or role.cn_validations != ("disabled",):
-                emails.add(name)
+            is_free_text = is_common and role.cn_validations == ("disabled",) and " " in name
+            if not is_free_text:
+                emails.append(name)
         elif is_common and (address := written_address(name)):
             addresses.append(address)
         elif not is_common and asked.source == "CSR":
-            hosts.add(name)  # a CSR's names are validated as they are, never converted
+            hosts.append(name)  # a CSR's names are validated as they are, never converted
         else:
             try:
-                hosts.add(_convert_common_name(role, name, rule_against) if is_common else _convert_host(role, name))
+                hosts.append(_convert_common_name(role, name, rule_against) if is_common else _convert_host(role, name))
             except Refused as refused:
                 refusals.append(refused.refusal)
     common_name = asked.common_name
@@ -207,8 +209,8 @@ def _classify_names(
     classified = Allowed(
         common_name=common_name,
         serial_number=asked.serial_number,
-        hosts=tuple(sorted(filter(None, hosts))),
-        emails=tuple(sorted(emails)),
+        hosts=tuple(dict.fromkeys(filter(None, hosts))),
+        emails=tuple(dict.fromkeys(emails)),
         addresses=tuple(dict.fromkeys(addresses)),
         uris=asked.uris,
         user_ids=asked.user_ids,

@@ -108,8 +108,8 @@ def _encode_subject(role: Role, allowed: Allowed) -> bytes:
 def _encode_alternative_names(allowed: Allowed) -> bytes:
     """Encode the SANs that `decide` allowed, or return b"" if there are none. Raises BadRequest."""
     names = [_encode_other_name(oid, value) for oid, value in allowed.others]
-    names += [der.element(DNS, host.encode("ascii")) for host in allowed.hosts]
-    names += [der.element(EMAIL, email.encode("ascii")) for email in allowed.emails]
+    names += [der.element(DNS, host.encode("ascii")) for host in sorted(allowed.hosts)]
+    names += [der.element(EMAIL, email.encode("ascii")) for email in sorted(allowed.emails)]
     names += [der.element(IP, ip_address(address).packed) for address in allowed.addresses]
     names += [der.element(URI, uri.encode("ascii")) for uri in allowed.uris]
     return der.element(der.SEQUENCE, b"".join(names)) if names else b""

@@ -158,7 +158,8 @@ def decode_name_constraints(extensions: ParsedExtensions) -> NameConstraints:
 
 def _check_extended_key_usage(extensions: ParsedExtensions) -> None:
     for usage in _split_value(extensions, ExtensionOID.EXTENDED_KEY_USAGE, "extKeyUsage"):
-        der.decode_oid(usage)
+        if usage.tag != der.OBJECT_IDENTIFIER or not usage.content or usage.content[-1] & 0x80:
+            raise der.DERInvalid("extKeyUsage is malformed")
 
 
 def _check_policies(extensions: ParsedExtensions) -> None:

@@ -101,7 +101,7 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     form, role = check_format(request.get("format")), build_ca_role(request)
     name = check_name(engine.issuers(), ISSUER_DIRECTORY, _issuer_name(engine, request))
     allowed, addresses = await _check_names(engine, request, role), _root_addresses(engine)
-    contents, _ = build_ca_contents(request, role, allowed, addresses)
+    contents, _ = await engine.system.run_blocking(build_ca_contents, request, role, allowed, addresses)
     private = await _select_key(engine, request)
     way, key_der = _way(request, private), keypair.public_der(private.public_key())
     contents = keep_existing_subject(contents, key_der, list_issuer_certificates(engine))
@@ -161,7 +161,7 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     """Generate the CSR of an intermediate CA, for another CA to sign."""
     form, role = check_format(request.get("format")), build_ca_role(request)
     allowed = await _check_names(engine, request, role)
-    contents = build_csr_contents(request, role, allowed)
+    contents = await engine.system.run_blocking(build_csr_contents, request, role, allowed)
     private = await _select_key(engine, request)
     key_der = keypair.public_der(private.public_key())
     contents = keep_existing_subject(contents, key_der, list_issuer_certificates(engine))

@@ -9,11 +9,11 @@ from cryptography.x509.oid import ExtensionOID
 from strongroom_node.engines.pki import keypair
 from strongroom_node.engines.pki.answers import FIELDS as FORMAT_FIELDS
 from strongroom_node.engines.pki.answers import add_private_key, certificate_data, check_format, texts_of
-from strongroom_node.engines.pki.asking import CSR_FIELD, FIELDS, collect_names, filled_role
+from strongroom_node.engines.pki.asking import CSR_FIELD, FIELDS, collect_names, filled_role, load_csr
 from strongroom_node.engines.pki.certifying import Issuing, certify, evaluate_role, issuing_by, select_issuer
 from strongroom_node.engines.pki.constraints import Allowed, KeyKind, is_expensive
 from strongroom_node.engines.pki.contents import list_unknown_usages
-from strongroom_node.engines.pki.csr import CSR, read_csr
+from strongroom_node.engines.pki.csr import CSR
 from strongroom_node.engines.pki.engine import ROLES, OpenIssuer, PKIEngine
 from strongroom_node.engines.pki.extensions import decode_basic_constraints
 from strongroom_node.engines.pki.keys import make_key
@@ -63,9 +63,7 @@ def _with_kind(request: Request, role: Role) -> Role:
 async def sign_csr(engine: PKIEngine, request: Request) -> Response | None:
     """A certificate for the key of a CSR, with the names that the role allows."""
     role = engine.role(request.fields["role"])
-    response = await _issue_certificate(
-        engine, request, role, await engine.together.follow(read_csr(request.get("csr", "")))
-    )
+    response = await _issue_certificate(engine, request, role, await load_csr(engine, request.get("csr", "")))
     _warn_of_overridden_fields(request, role, response)
     return response
 
@@ -80,7 +78,7 @@ async def sign_verbatim(engine: PKIEngine, request: Request) -> Response | None:
     """Sign a CSR with its own subject and extensions. A caller with access to this path can get any name."""
     name = _get_role_name(request)
     role = verbatim_role(request, engine.role(name) if name else Role())
-    csr = await engine.together.follow(read_csr(request.get("csr", "")))
+    csr = await load_csr(engine, request.get("csr", ""))
     response = await _issue_certificate(engine, request, role, csr, is_verbatim=True)
     _warn_of_overridden_fields(request, role, response)
     response.warnings += list_unknown_usages(role)
@@ -117,9 +115,7 @@ def verbatim_role(request: Request, role: Role) -> Role:
         allowed_serial_numbers=("*",),
         allowed_uri_sans=("*",),
         allowed_user_ids=("*",),
-        basic_constraints_valid_for_non_ca=bool(
-            request.get("basic_constraints_valid_for_non_ca", role.basic_constraints_valid_for_non_ca)
-        ),
+        basic_constraints_valid_for_non_ca=bool(request.get("basic_constraints_valid_for_non_ca", False)),
         client_flag=False,
         cn_validations=("disabled",),
         enforce_hostnames=False,

@@ -8,7 +8,7 @@ from cryptography.x509.oid import ExtensionOID
 from strongroom_node.engines.pki.addresses import MISSING
 from strongroom_node.engines.pki.answers import FIELDS as FORMAT_FIELDS
 from strongroom_node.engines.pki.answers import certificate_data, check_format, texts_of
-from strongroom_node.engines.pki.asking import CSR_FIELD, FIELDS, collect_names
+from strongroom_node.engines.pki.asking import CSR_FIELD, FIELDS, collect_names, load_csr
 from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
 from strongroom_node.engines.pki.ca_profile import (
     add_subject_key_id,
@@ -21,7 +21,7 @@ from strongroom_node.engines.pki.certificate import Certificate, parse_certifica
 from strongroom_node.engines.pki.certifying import Issuing, evaluate_role, require_issuing, select_issuer
 from strongroom_node.engines.pki.constraints import Allowed
 from strongroom_node.engines.pki.contents import ISSUER_EXTENSIONS, Contents, address_extensions
-from strongroom_node.engines.pki.csr import CSR, read_csr
+from strongroom_node.engines.pki.csr import CSR
 from strongroom_node.engines.pki.der import DERInvalid
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.generating import list_issuer_certificates
@@ -54,13 +54,15 @@ _NAME_FIELDS: Final = ("common_name", "alt_names", "ip_sans", "uri_sans")
 
 async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | None:
     """Sign the CSR of an intermediate CA."""
-    form, csr = check_format(request.get("format")), await engine.together.follow(read_csr(request.get("csr", "")))
+    form, csr = check_format(request.get("format")), await load_csr(engine, request.get("csr", ""))
     by, role = await select_issuer(engine, request), build_ca_role(request)
     issuer, verbatim = by.issuer, csr if request.get("use_csr_values", False) else None
     if issuer.path_length == 0:
         raise BadRequest("signing certificate has a max path length of zero, and cannot issue further CA certificates")
     allowed = await _check_intermediate(engine, request, role, csr, by)
-    contents, path_length = build_ca_contents(request, role, allowed, by.addresses, issuer.path_length, verbatim)
+    contents, path_length = await engine.system.run_blocking(
+        build_ca_contents, request, role, allowed, by.addresses, issuer.path_length, verbatim
+    )
     if verbatim is None:
         contents = keep_existing_subject(contents, csr.key, list_issuer_certificates(engine), csr)
     add_subject_key_id(contents.extensions, request.get("skid", ""))

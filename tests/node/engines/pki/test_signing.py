@@ -108,7 +108,7 @@ def test_the_library_reads_the_names_that_were_encoded(common_name, hosts, email
     rdns = [role.ou, [common_name] if common_name else [], *([user_id] for user_id in user_ids)]
     subject = x509.Name.from_bytes(contents.subject)
     assert [{each.value for each in rdn} for rdn in subject.rdns] == [set(rdn) for rdn in rdns if rdn]
-    sans = [*map(x509.DNSName, hosts), *map(x509.RFC822Name, emails)]
+    sans = [*map(x509.DNSName, sorted(hosts)), *map(x509.RFC822Name, emails)]
     expected = extension(x509.SubjectAlternativeName(sans), critical=not subject.rdns) if sans else None
     assert contents.extensions.get(x509.SubjectAlternativeName.oid) == expected
 

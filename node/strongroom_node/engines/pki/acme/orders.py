@@ -24,10 +24,10 @@ from strongroom_node.engines.pki.acme.records import (
 )
 from strongroom_node.engines.pki.acme.service import Call, answer, headers, role_of
 from strongroom_node.engines.pki.answers import chain_of
-from strongroom_node.engines.pki.asking import alternative_names
+from strongroom_node.engines.pki.asking import alternative_names, load_csr
 from strongroom_node.engines.pki.certifying import certify, evaluate_role, issuing_by
 from strongroom_node.engines.pki.constraints import Allowed, Asked
-from strongroom_node.engines.pki.csr import CSR, read_csr
+from strongroom_node.engines.pki.csr import CSR
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.keypair import public_der
 from strongroom_node.engines.pki.lifetimes import NOT_AFTER_BOUNDS, Wish, read_moment, shown_moment
@@ -236,7 +236,7 @@ async def _read_csr(call: Call, order: Order) -> CSR:
     except Base64Invalid:
         raise Problem("badCSR", "csr is no base64url") from None
     try:
-        csr = await call.engine.together.follow(read_csr(text))
+        csr = await load_csr(call.engine, text)
         found = alternative_names(csr)
     except BadRequest as error:
         raise Problem("badCSR", "; ".join(error.messages)) from None
