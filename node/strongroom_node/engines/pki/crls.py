@@ -19,7 +19,7 @@ from strongroom_node.engines.pki.publishing import (
 from strongroom_node.engines.pki.records import ListConfig, ListHead
 from strongroom_node.sdk.certificates import pem
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
-from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.path import Handler, Path
 from strongroom_node.sdk.records import updated
@@ -120,12 +120,22 @@ async def read_delta_json(engine: PKIEngine, request: Request) -> Response | Non
 
 async def read_text(engine: PKIEngine, request: Request) -> Response | None:
     """An issuer's complete list in an answer of the usual form."""
-    return Response(data={"crl": _text(_load_complete(engine, request)).decode()})
+    return _describe_issuer_crl(request, _load_complete(engine, request))
 
 
 async def read_delta_text(engine: PKIEngine, request: Request) -> Response | None:
     """The same of the latest changes."""
-    return Response(data={"crl": _text(await _load_delta(engine, request)).decode()})
+    return _describe_issuer_crl(request, await _load_delta(engine, request))
+
+
+def _describe_issuer_crl(request: Request, der: bytes) -> Response:
+    """Raise NotFound if there is no CRL. `vault pki health-check` skips such an issuer, but fails on empty PEM."""
+    if not der:
+        raise NotFound(
+            f"unable to find CRL for issuer: {request.fields['issuer_ref'][:64]}; an issuer needs its key and the "
+            "usage crl-signing"
+        )
+    return Response(data={"crl": _text(der).decode()})
 
 
 def _text(der: bytes) -> bytes:

@@ -15,7 +15,7 @@ from support.certificates import Authority
 from strongroom_node.engines.pki import chains
 from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.sdk.certificates import der_of, pem
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, NotFound
 
 CERT_SIGN_ONLY = x509.KeyUsage(*[False] * 5, True, *[False] * 3), True
 
@@ -189,3 +189,10 @@ def test_updated_chains_equal_chains_built_from_scratch(steps):
         issuers = {name: MESH[name] for name in sorted(present)}
         previous = chains.find_chains(issuers, previous)
         assert previous == chains.find_chains(issuers)
+
+
+@pytest.mark.parametrize("path", ["crl", "crl/delta"])
+async def test_an_issuer_without_a_key_has_no_crl(pki, path):
+    await import_bundle(pki, Authority().pem)
+    with pytest.raises(NotFound, match="unable to find CRL for issuer"):
+        await pki.request("read", f"issuer/default/{path}")
