@@ -118,7 +118,10 @@ class Certificate:
 
 
 def parse_certificate(data: bytes) -> Certificate:
-    """Parse an untrusted certificate and check everything but its key and signature. Raises DERInvalid."""
+    """Parse an untrusted certificate and check everything but its key and signature. Raises DERInvalid.
+
+    The largest certificate within the limits takes tens of milliseconds, so call this in a thread.
+    """
     certificate = Certificate(data)
     _ = certificate.subject.attributes, certificate.issuer.attributes
     _ = certificate.not_valid_before_utc, certificate.not_valid_after_utc

@@ -98,7 +98,7 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Certif
     text = pem_text(request, "certificate", "certificate data")
     block = select_block(text, "certificate", CERTIFICATE_LABELS, "certificate contains no PEM data")
     try:
-        certificate = parse_certificate(block.der)
+        certificate = await engine.system.run_blocking(parse_certificate, block.der)
     except DERInvalid as error:
         raise BadRequest(f"certificate cannot be read: {error}") from None
     return certificate, await _find_signing_issuer(engine, certificate)

@@ -109,7 +109,7 @@ async def _check_intermediate(engine: PKIEngine, request: Request, role: Role, c
 
 async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | None:
     """Cross-sign a root CA. Its subject, validity, key identifier and constraints are kept."""
-    root = _parse_root(request.get("certificate", ""))
+    root = await engine.system.run_blocking(_parse_root, request.get("certificate", ""))
     by = await select_issuer(engine, request)
     issuer = by.issuer
     if request.get("require_matching_certificate_algorithms", False):
