@@ -2,8 +2,11 @@
 
 import io
 import json
+from ipaddress import ip_network
 
 import pytest
+from cryptography import x509
+from support.csrs import extension_of
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
@@ -28,6 +31,23 @@ def vault(dev_server, tmp_path_factory):
     made = run_words("write", "cli-root/root/generate/internal", "common_name=R", "key_type=ec", "ttl=700h")
     assert made[0] == 0, made
     return run_words
+
+
+def test_reissue_keeps_the_constraints_of_its_template(vault):
+    for mount in ("limited-root", "limited"):
+        assert vault("secrets", "enable", f"-path={mount}", "pki")[0] == 0
+    assert vault("write", "limited-root/root/generate/internal", "common_name=R", "key_type=ec", "ttl=9h")[0] == 0
+    root, fields = "limited-root/issuer/default", ["common_name=L", "key_type=ec", "ttl=1h", "max_path_length=0"]
+    fields += ["permitted_dns_domains=shop.test", "excluded_ip_ranges=10.0.0.0/8", "excluded_uri_domains=.a.test"]
+    assert vault("pki", "issue", "-issuer_name=old", root, "limited", *fields)[0] == 0
+    code, out, err = vault("pki", "reissue", "-format=json", root, "limited/issuer/old", "limited")
+    assert code == 0, err
+    certificate = x509.load_pem_x509_certificate(json.loads(out)["data"]["certificate"].encode())
+    assert extension_of(certificate, x509.BasicConstraints).path_length == 0
+    assert extension_of(certificate, x509.NameConstraints) == x509.NameConstraints(
+        [x509.DNSName("shop.test")],
+        [x509.IPAddress(ip_network("10.0.0.0/8")), x509.UniformResourceIdentifier(".a.test")],
+    )
 
 
 def test_issuers_of_two_mounts(vault):

@@ -103,6 +103,32 @@ def _reissue(context: Context) -> int:
     return _make(context, parent, mount, {**_settings(_issuer(context, template)), **given})
 
 
+def _read_constraints(certificate: Any) -> dict[str, Any]:
+    """Return a CA's name and path length constraints as request fields, so that its successor is no less restricted."""
+    from cryptography import x509
+
+    suffixes = {
+        x509.DNSName: "dns_domains",
+        x509.IPAddress: "ip_ranges",
+        x509.RFC822Name: "email_addresses",
+        x509.UniformResourceIdentifier: "uri_domains",
+    }
+    fields: dict[str, Any] = {}
+    for value in (extension.value for extension in certificate.extensions):
+        if isinstance(value, x509.BasicConstraints) and value.path_length is not None:
+            fields["max_path_length"] = value.path_length
+        elif isinstance(value, x509.NameConstraints):
+            for kind, names in (("permitted", value.permitted_subtrees), ("excluded", value.excluded_subtrees)):
+                for name in names or ():
+                    if type(name) not in suffixes:
+                        raise CommandFailed(
+                            f"The template has a {type(name).__name__} name constraint, which cannot be copied; "
+                            "use `pki issue` to create an issuer without it"
+                        )
+                    fields.setdefault(f"{kind}_{suffixes[type(name)]}", []).append(str(name.value))
+    return fields
+
+
 def _settings(template: dict[str, Any]) -> dict[str, Any]:
     """What a new issuer needs to be like another: its name, its key's type and how long it lasts."""
     from cryptography import x509
@@ -135,6 +161,7 @@ def _settings(template: dict[str, Any]) -> dict[str, Any]:
     life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
     found: dict[str, Any] = {name: value for name, value in values.items() if value}
     found |= {
+        **_read_constraints(certificate),
         "key_type": kind,
         "ttl": f"{int(life.total_seconds())}s",
         "common_name": str(common[-1].value) if common else "",
