@@ -30,4 +30,4 @@ def load(name: str) -> Plugin:
 
 def list_names() -> list[str]:
     """List the plugins in alphabetical order."""
-    return sorted(_MODULES)
+    return sorted(_PLUGINS)
