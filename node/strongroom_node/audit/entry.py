@@ -5,9 +5,6 @@ share is encoded once. The part that all requests of one caller to one mount sha
 as neither the token nor the mount changes.
 """
 
-import base64
-import hashlib
-from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -17,7 +14,7 @@ from strongroom_node.sdk.mount import RUNNING_VERSION, Mount
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Answer, Auth, Response, WrapInfo
 from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
-from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.sdk.token import TokenEntry, derive_client_id
 
 COMMON_MAX: Final = 4096
 """Pairs of caller and mount whose common part is kept, at about 1 KiB each."""
@@ -152,7 +149,10 @@ class EntryMaker:
         if caller is not None:
             token, accessor = self._text(request.token), self._accessor(caller.accessor) if caller.accessor else ""
             auth = _of_caller(token, accessor, caller, request.identity_policies, self._metadata(caller.meta))
-            shared_request |= {"client_id": caller.entity_id or _client_id(caller.policies), "client_token": token}
+            shared_request |= {
+                "client_id": caller.entity_id or derive_client_id(caller.policies),
+                "client_token": token,
+            }
             shared_request |= _without_empty(client_token_accessor=accessor)
         if request.is_allowed is not None:
             granting = [{"name": name, "namespace_id": "root", "type": "acl"} for name in request.granting_policies]
@@ -336,10 +336,3 @@ def _elided(data: dict[str, Any]) -> dict[str, Any]:
         name: len(value) if name in {"keys", "key_info"} and isinstance(value, list | dict) else value
         for name, value in data.items()
     }
-
-
-@lru_cache(maxsize=1024)
-def _client_id(policies: tuple[str, ...]) -> str:
-    """The id of a client without an entity: as in Vault, a hash of its policies and its namespace."""
-    text = "\x7f".join(sorted(policies)) + "\x00root"
-    return base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()

@@ -1,5 +1,9 @@
 """The record of a token, as it is stored and as engines see it."""
 
+import base64
+import hashlib
+from functools import lru_cache
+
 import msgspec
 
 
@@ -53,3 +57,10 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def is_orphan(self) -> bool:
         """True if no other token's revocation takes this one along."""
         return not self.parent
+
+
+@lru_cache(maxsize=1024)
+def derive_client_id(policies: tuple[str, ...]) -> str:
+    """Derive the client ID of a token without an entity: as in Vault, a hash of its policies and its namespace."""
+    text = "\x7f".join(sorted(policies)) + "\x00root"
+    return base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()

@@ -11,6 +11,7 @@ from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import nothing_found, print_secret, print_value, print_warnings
 from strongroom_node.client.durations import format_duration
+from strongroom_node.client.json_text import write_json
 from strongroom_node.client.secret import Body
 
 _SECTION: Final = "Common Options"
@@ -46,8 +47,16 @@ def _get(context: Context) -> int:
     numbers = versions if isinstance(versions, dict) else {}
     for number in sorted(numbers, key=lambda text: (len(text), text)):
         context.streams.line()
-        print_block(context, f"Version {number}", numbers[number])
+        print_block(context, f"Version {number}", _format_authors(numbers[number]))
     return OK
+
+
+def _format_authors(version: Body) -> Body:
+    """Format a version's authors as one line of JSON each, as Vault's CLI does."""
+    return {
+        name: write_json(dict(sorted(value.items()))) if isinstance(value, dict) else value
+        for name, value in version.items()
+    }
 
 
 def _settings(context: Context) -> Body:

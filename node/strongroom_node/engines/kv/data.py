@@ -5,6 +5,7 @@ from typing import Any
 import msgspec
 
 from strongroom_node.engines.kv import record
+from strongroom_node.engines.kv.author import Author, identify_author
 from strongroom_node.engines.kv.body import checked, versioned_body
 from strongroom_node.engines.kv.engine import (
     CONFIG,
@@ -97,10 +98,12 @@ def tx_secret(tx: Transaction, path: str) -> Secret | None:
     return tx.get_checked(METADATA + path, record.decode_secret)
 
 
-def put_version(tx: Transaction, path: str, config: Config, secret: Secret | None, body: bytes, now: int) -> Secret:
+def put_version(
+    tx: Transaction, path: str, config: Config, secret: Secret | None, body: bytes, now: int, author: Author
+) -> Secret:
     """Write a new version, and trim what is over the limit."""
     before = secret or new_secret(now)
-    after, trimmed = record.add_version(config, before, now)
+    after, trimmed = record.add_version(config, before, now, author)
     tx.put(data_key(after, after.current), body)
     tx.put_checked(METADATA + path, record.encode(after), record.decode_secret, after)
     for number in trimmed:
@@ -118,7 +121,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         config, secret = tx_config(tx), tx_secret(tx, path)
         check_cas(config, secret, cas)
-        secret = put_version(tx, path, config, secret, body, now)
+        secret = put_version(tx, path, config, secret, body, now, identify_author(request))
     await tx.commit()
     return Response(data=_newest(secret))
 
@@ -136,7 +139,9 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         before = tx.get(data_key(secret, secret.current))
         if before is None:
             raise NotFound
-        secret = put_version(tx, path, config, secret, checked(merge_patch(before, change)), now)
+        secret = put_version(
+            tx, path, config, secret, checked(merge_patch(before, change)), now, identify_author(request)
+        )
     await tx.commit()
     return Response(data=_newest(secret))
 
@@ -149,7 +154,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         secret = tx_secret(tx, path)
         if secret is not None:
-            changed = record.delete_versions(secret, {secret.current}, now)
+            changed = record.delete_versions(secret, {secret.current}, now, identify_author(request))
             if changed is not secret:
                 tx.put(METADATA + path, record.encode(changed))
     await tx.commit()

@@ -1,5 +1,7 @@
 """Version 2: a secret's metadata, and the list of secrets."""
 
+import asyncio
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -21,13 +23,17 @@ from strongroom_node.engines.kv.engine import (
 from strongroom_node.engines.kv.record import VERSIONS_MAX, Secret
 from strongroom_node.engines.kv.upgrade import versioned
 from strongroom_node.sdk.errors import BadRequest, NotFound
-from strongroom_node.sdk.fields import Bool, Duration, Int, Map
+from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.timestamps import micros
 
 _CAS_OVERRULED: Final = '"cas_required" set to false, but is mandated by backend config. This value will be ignored.'
+FILTER_BATCH_KEYS: Final = 500
+"""Records that `exclude_deleted` decrypts before it yields to other requests: about 4 ms."""
+
+_EXCLUDE_DELETED: Final = Bool("When listing, omit secrets whose current version is deleted.", query=True)
 
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
@@ -128,19 +134,38 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def list_keys(engine: KVEngine, request: Request) -> Response | None:
-    """Names one level below the path."""
-    return listing(engine.view.list_page(METADATA + request.get("path", ""), *request.page))
+    """List the names one level below the path."""
+    return await _list(engine, request, engine.view.list_page)
 
 
 async def scan_keys(engine: KVEngine, request: Request) -> Response | None:
-    """All secrets below the path."""
-    return listing(engine.view.walk(METADATA + request.get("path", ""), *request.page))
+    """List all secrets below the path."""
+    return await _list(engine, request, engine.view.walk)
+
+
+async def _list(engine: KVEngine, request: Request, read_page: Callable[[str, str, int], list[str]]) -> Response | None:
+    folder, (after, limit) = request.get("path", ""), request.page
+    if not request.get("exclude_deleted"):
+        return listing(read_page(METADATA + folder, after, limit))
+    now, prefix = engine.now(), folder.removesuffix("/") + "/" if folder else ""
+    names: list[str] = []
+    while batch := read_page(METADATA + folder, after, FILTER_BATCH_KEYS):
+        names += (name for name in batch if name.endswith("/") or not _is_deleted(engine.secret(prefix + name), now))
+        if 0 < limit <= len(names):
+            return listing(names[:limit])
+        after = batch[-1]
+        await asyncio.sleep(0)
+    return listing(names)
+
+
+def _is_deleted(secret: Secret | None, now: int) -> bool:
+    return secret is not None and bool(secret.versions) and secret.versions[-1].is_deleted(now)
 
 
 PATHS = (
     Path(
         "metadata",
-        fields={name: field for name, field in LIST_FIELDS.items() if name != "path"},
+        fields={**PAGE_FIELDS, "exclude_deleted": _EXCLUDE_DELETED},
         read=root,
         update=root,
         patch=root,
@@ -153,6 +178,7 @@ PATHS = (
         "metadata/{path*}",
         fields={
             **LIST_FIELDS,
+            "exclude_deleted": _EXCLUDE_DELETED,
             "max_versions": Int("How many versions to keep; 0 for the mount's number."),
             "cas_required": Bool("Whether every write must use check-and-set."),
             "delete_version_after": Duration("When a version deletes itself, counted from its making; 0 for never."),

@@ -4,11 +4,12 @@ Pure values: a decision takes a `Secret` and gives another. Times are microsecon
 microseconds, 0 meaning unset.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.engines.kv.author import Author
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 
@@ -16,6 +17,8 @@ VERSIONS_DEFAULT: Final = 10
 """How many versions are kept when neither the mount nor the secret says."""
 VERSIONS_MAX: Final = 10_000
 """The largest `max_versions`: a secret's record lists all its versions, and a record must stay below 1 MiB."""
+AUTHORS_MAX: Final = 500
+"""Authors stored for one secret. At 1,100 bytes each at most, they fit beside 10,000 versions of 32 bytes."""
 
 
 # The three records are stored as arrays, without names: new fields come last, with a default.
@@ -30,20 +33,31 @@ class Config(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One version: when it was made, when it is or will be deleted (0: never), whether its data are destroyed."""
+    """One version: when it was created, when it is or will be deleted (0: never), whether its data are destroyed.
+
+    `created_by` and `deleted_by` are keys of `Secret.authors`, 0 if unknown.
+    """
 
     created: int
     deleted: int = 0
     destroyed: bool = False
+    created_by: int = 0
+    deleted_by: int = 0
+
+    def is_deleted(self, now: int) -> bool:
+        """Check whether the deletion time has passed."""
+        return 0 < self.deleted <= now
 
     def is_gone(self, now: int) -> bool:
         """True if its data may not be read."""
         return self.destroyed or 0 < self.deleted <= now
 
-    def describe(self) -> dict[str, Any]:
-        """As answers show it."""
+    def describe(self, authors: Mapping[int, dict[str, str]]) -> dict[str, Any]:
+        """Describe the version for a metadata read. `authors` holds the secret's described authors."""
         return {
+            "created_by": authors.get(self.created_by),
             "created_time": format_micros(self.created),
+            "deleted_by": authors.get(self.deleted_by),
             "deletion_time": format_micros(self.deleted) if self.deleted else "",
             "destroyed": self.destroyed,
         }
@@ -53,7 +67,8 @@ class Secret(msgspec.Struct, frozen=True, array_like=True):
     """A secret's record. `versions` holds every number from `first` to `current` without a gap.
 
     `id` names the folder of its data. `oldest` is what Vault calls `oldest_version`: 0 until the versions first
-    reach their limit.
+    reach their limit. `authors` stores each author once, because most secrets have few and each write rewrites the
+    whole record. An older node that rewrites it drops the authors together with all references to them.
     """
 
     id: str
@@ -66,6 +81,8 @@ class Secret(msgspec.Struct, frozen=True, array_like=True):
     cas_required: bool = False
     delete_after: int = 0
     custom: dict[str, str] | None = None
+    authors: dict[int, Author] = {}
+    updated_by: int = 0
 
     @property
     def first(self) -> int:
@@ -88,17 +105,19 @@ class Secret(msgspec.Struct, frozen=True, array_like=True):
         }
 
     def describe(self) -> dict[str, Any]:
-        """The answer to a read of the metadata."""
+        """Build the response to a metadata read."""
+        authors = {key: author.describe() for key, author in self.authors.items()}
         return {
             "cas_required": self.cas_required,
             "created_time": format_micros(self.created),
             "current_version": self.current,
             "custom_metadata": self.custom,
             "delete_version_after": format_duration(self.delete_after / MICROSECONDS),
+            "last_updated_by": authors.get(self.updated_by),
             "max_versions": self.max_versions,
             "oldest_version": self.oldest,
             "updated_time": format_micros(self.updated),
-            "versions": {str(self.first + at): version.describe() for at, version in enumerate(self.versions)},
+            "versions": {str(self.first + at): version.describe(authors) for at, version in enumerate(self.versions)},
         }
 
 
@@ -115,9 +134,10 @@ def versions_kept(config: Config, secret: Secret) -> int:
     return max(config.max_versions, secret.max_versions) or VERSIONS_DEFAULT
 
 
-def add_version(config: Config, secret: Secret, now: int) -> tuple[Secret, range]:
-    """The secret with one more version, and the numbers of the versions that this trims."""
-    versions = (*secret.versions, Version(now, deletion_time(config, secret, now)))
+def add_version(config: Config, secret: Secret, now: int, author: Author) -> tuple[Secret, range]:
+    """Add a version. Return the new record, and the numbers of the versions that this trims."""
+    authors, author_key = _intern_author(secret, author)
+    versions = (*secret.versions, Version(now, deletion_time(config, secret, now), False, author_key))
     current, oldest, kept = secret.current + 1, secret.oldest, versions_kept(config, secret)
     first = current - len(versions) + 1
     trimmed = range(first, first)
@@ -125,40 +145,60 @@ def add_version(config: Config, secret: Secret, now: int) -> tuple[Secret, range
         oldest = current - kept + 1
         trimmed = range(first, max(first, oldest))
         versions = versions[len(trimmed) :]
-    changed = msgspec.structs.replace(secret, current=current, oldest=oldest, versions=versions, updated=now)
+    changed = msgspec.structs.replace(
+        secret, current=current, oldest=oldest, versions=versions, updated=now, authors=authors, updated_by=author_key
+    )
     return changed, trimmed
 
 
-def delete_versions(secret: Secret, numbers: set[int], now: int) -> Secret:
-    """Versions that can be read become deleted; the others stay as they are."""
-    return _change(secret, numbers, lambda version: None if version.is_gone(now) else _deleted(version, now))
+def delete_versions(secret: Secret, numbers: set[int], now: int, author: Author) -> Secret:
+    """Mark readable versions as deleted."""
+    authors, author_key = _intern_author(secret, author)
+
+    def delete(version: Version) -> Version:
+        return version if version.is_gone(now) else msgspec.structs.replace(version, deleted=now, deleted_by=author_key)
+
+    return _change_versions(secret, numbers, delete, authors=authors, updated_by=author_key)
 
 
-def undelete_versions(config: Config, secret: Secret, numbers: set[int], now: int) -> Secret:
-    """Deleted versions become readable, and their period begins again."""
-    again = deletion_time(config, secret, now)
-    return _change(secret, numbers, lambda version: None if version.destroyed else _deleted(version, again))
+def undelete_versions(config: Config, secret: Secret, numbers: set[int], now: int, author: Author) -> Secret:
+    """Make deleted versions readable, and restart their `delete_version_after` period."""
+    deleted = deletion_time(config, secret, now)
+    authors, author_key = _intern_author(secret, author)
+
+    def undelete(version: Version) -> Version:
+        return version if version.destroyed else msgspec.structs.replace(version, deleted=deleted, deleted_by=0)
+
+    return _change_versions(secret, numbers, undelete, authors=authors, updated_by=author_key)
 
 
 def destroy_versions(secret: Secret, numbers: set[int]) -> Secret:
-    """The versions' data are gone for ever."""
-    return _change(secret, numbers, lambda v: None if v.destroyed else msgspec.structs.replace(v, destroyed=True))
+    """Mark versions as destroyed; the caller deletes their data. As in Vault, this records no author."""
+    return _change_versions(secret, numbers, lambda version: msgspec.structs.replace(version, destroyed=True))
 
 
-def _deleted(version: Version, when: int) -> Version:
-    return msgspec.structs.replace(version, deleted=when)
+def _change_versions(secret: Secret, numbers: set[int], change: Callable[[Version], Version], **fields: Any) -> Secret:
+    """Apply a change to the versions that exist, and set `fields`. Return the same object if no version changes."""
+    versions = tuple(
+        change(version) if number in numbers else version
+        for number, version in enumerate(secret.versions, secret.first)
+    )
+    return secret if versions == secret.versions else msgspec.structs.replace(secret, versions=versions, **fields)
 
 
-def _change(secret: Secret, numbers: set[int], change: Callable[[Version], Version | None]) -> Secret:
-    """The same object if nothing changes."""
-    versions = list(secret.versions)
-    for number in numbers:
-        version = secret.version(number)
-        changed = None if version is None else change(version)
-        if changed is not None:
-            versions[number - secret.first] = changed
-    made = tuple(versions)
-    return secret if made == secret.versions else msgspec.structs.replace(secret, versions=made)
+def _intern_author(secret: Secret, author: Author) -> tuple[dict[int, Author], int]:
+    """Return the secret's authors including this one, and its key.
+
+    Adding an author evicts the unreferenced ones, and above AUTHORS_MAX those of the oldest versions. Keys only grow,
+    so a reference to an evicted author never names another one.
+    """
+    for key, stored in secret.authors.items():
+        if stored == author:
+            return secret.authors, key
+    references = (key for version in reversed(secret.versions) for key in (version.created_by, version.deleted_by))
+    retained = [key for key in dict.fromkeys(references) if key in secret.authors][: AUTHORS_MAX - 1]
+    new_key = max(secret.authors, default=0) + 1
+    return {**{key: secret.authors[key] for key in retained}, new_key: author}, new_key
 
 
 encode = msgspec.msgpack.Encoder().encode

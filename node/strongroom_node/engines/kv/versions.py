@@ -3,6 +3,7 @@
 from typing import Final
 
 from strongroom_node.engines.kv import record
+from strongroom_node.engines.kv.author import identify_author
 from strongroom_node.engines.kv.data import tx_config, tx_secret
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, changed, data_key, path_to_write
 from strongroom_node.engines.kv.upgrade import versioned
@@ -37,8 +38,10 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     path, numbers, now = path_to_write(request), _numbers(request, "No version number provided"), engine.now()
     with engine.view.transaction() as tx:
         secret = tx_secret(tx, path)
-        if secret is not None and (changed := record.delete_versions(secret, numbers, now)) is not secret:
-            tx.put(METADATA + path, record.encode(changed))
+        if secret is not None:
+            changed = record.delete_versions(secret, numbers, now, identify_author(request))
+            if changed is not secret:
+                tx.put(METADATA + path, record.encode(changed))
     await tx.commit()
     return None
 
@@ -49,7 +52,9 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         secret = tx_secret(tx, path)
         if secret is not None:
-            changed = record.undelete_versions(tx_config(tx), secret, numbers, now)
+            changed = record.undelete_versions(
+                tx_config(tx), secret, numbers, now, identify_author(request, "undelete")
+            )
             if changed is not secret:
                 tx.put(METADATA + path, record.encode(changed))
     await tx.commit()

@@ -165,3 +165,25 @@ async def test_subkeys(v2):
     assert response.data["subkeys"] is None
     with pytest.raises(NotFound):
         await v2.request("read", "subkeys/a", {"version": 9})
+
+
+@pytest.mark.parametrize("batch_keys", [2, 500])
+async def test_exclude_deleted_omits_secrets_whose_current_version_is_deleted(v2, monkeypatch, batch_keys):
+    monkeypatch.setattr("strongroom_node.engines.kv.metadata.FILTER_BATCH_KEYS", batch_keys)
+    await v2.request("update", "metadata/empty", {"max_versions": 3})
+    await v2.request("update", "metadata/scheduled", {"delete_version_after": "1h"})
+    for path in ("a-deleted", "b-deleted", "dir/deleted", "live", "rewritten", "scheduled"):
+        await v2.request("update", f"data/{path}", {"data": {"x": 1}})
+    for path in ("a-deleted", "b-deleted", "dir/deleted", "rewritten"):
+        await v2.request("delete", f"data/{path}")
+    await v2.request("update", "data/rewritten", {"data": {"x": 2}})
+
+    async def list_keys(operation, path="metadata/", **query):
+        response = await v2.request(operation, path, {"exclude_deleted": "true", **query})
+        return response.data.get("keys")
+
+    assert await list_keys("list") == ["dir/", "empty", "live", "rewritten", "scheduled"]
+    assert await list_keys("list", limit=2) == ["dir/", "empty"]
+    assert await list_keys("scan", after="empty", limit=2) == ["live", "rewritten"]
+    assert await list_keys("list", "metadata/dir/") is None
+    assert "a-deleted" in await list_keys("list", exclude_deleted="false")
