@@ -200,6 +200,7 @@ def test_a_silence_stops_when_another_node_fails(stage: Stage):
     leader, standbys = stage.cluster.leader(), stage.cluster.standbys()
     with stage.start_cli(stage.address(standbys[0]), "silence", "-seconds=30", NO_GAP_LIMIT, "-yes") as process:
         stage.wait_for_silence(leader)
+        stage.cluster.wait(lambda: stage.cluster.health(leader) not in {200, 429, None}, "it reports itself unhealthy")
         stage.cluster.kill(standbys[1])
         out, _ = process.communicate(timeout=100)
     assert process.returncode == 1
