@@ -35,10 +35,14 @@ class Archive(NamedTuple):
     has_seal: bool
 
 
-def read_archive(file: BinaryIO, passed: Callable[[int], object] = lambda _count: None) -> Archive:
-    """Read a snapshot to its end and check its sums. `passed` gets the number of bytes read so far.
+def read_archive(
+    file: BinaryIO,
+    passed: Callable[[int], object] = lambda _count: None,
+    take_state: Callable[[bytes], object] = lambda _chunk: None,
+) -> Archive:
+    """Read a snapshot to its end and check its sums. Raises ArchiveBroken.
 
-    Raises ArchiveBroken.
+    `passed` receives the number of bytes read so far, and `take_state` each chunk of `state.bin`.
     """
     small: dict[str, bytes] = {}
     digests: dict[str, str] = {}
@@ -52,7 +56,9 @@ def read_archive(file: BinaryIO, passed: Callable[[int], object] = lambda _count
                 digest, content = hashlib.sha256(), bytearray()
                 for chunk in _content(plain, size):
                     digest.update(chunk)
-                    if name != _STATE:
+                    if name == _STATE:
+                        take_state(chunk)
+                    else:
                         content += chunk
                     passed(file.tell())
                 digests[name] = digest.hexdigest()

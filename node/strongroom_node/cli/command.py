@@ -27,8 +27,13 @@ class Command(NamedTuple):
     """Whether all that stands behind the first argument is for another program."""
 
     def all_flags(self) -> tuple[Flag, ...]:
-        """The command's flags after those of the client, if it has one."""
-        return (*HTTP_FLAGS, *self.flags) if self.has_client else self.flags
+        """List the client's flags, then the command's own.
+
+        A command without a client accepts the client's flags too, as in Vault, because wrapper scripts pass the same
+        connection flags to every command. Its help omits them.
+        """
+        http_flags = HTTP_FLAGS if self.has_client else (flag._replace(is_hidden=True) for flag in HTTP_FLAGS)
+        return (*http_flags, *self.flags)
 
     def expected(self) -> str:
         """The number of arguments, as error messages write it."""

@@ -13,7 +13,11 @@ COMMAND_OPTIONS: Final = "Command Options"
 
 
 class Flag(NamedTuple):
-    """One flag. `variables` are the names, less `VAULT_`, of environment variables that give a default."""
+    """One flag. `variable` is the name, less `VAULT_`, of the environment variable that gives a default.
+
+    `placeholder` marks a flag of Vault that has no effect here, and `help` says why. A value for an "ignored" flag
+    causes a warning; a value for an "unsupported" flag stops the command, because the result would be wrong.
+    """
 
     name: str
     help: str
@@ -24,6 +28,7 @@ class Flag(NamedTuple):
     choices: tuple[str, ...] = ()
     section: str = COMMAND_OPTIONS
     is_hidden: bool = False
+    placeholder: Literal["", "ignored", "unsupported"] = ""
 
 
 _OUTPUT_OPTIONS = "Output Options"
@@ -62,6 +67,10 @@ class Flags:
     def has(self, name: str) -> bool:
         """Whether the command declares the flag."""
         return name in self._values
+
+    def is_set(self, name: str) -> bool:
+        """Check whether the command line gave the flag a value other than empty, zero or false."""
+        return name in self._given and bool(self._values[name])
 
     def text(self, name: str) -> str:
         """A string flag's value."""

@@ -7,6 +7,8 @@ from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.plain import wrap
 from strongroom_node.cli.tree import COMMANDS, Node
 
+_PLACEHOLDER_PREFIXES = {"": "", "ignored": "Has no effect. ", "unsupported": "Not supported. "}
+
 
 def overview(program: str) -> str:
     """The help of the program itself."""
@@ -61,7 +63,7 @@ def _value_hint(flag: Flag) -> str:
 
 
 def _flag_text(flag: Flag) -> str:
-    text = flag.help
+    text = _PLACEHOLDER_PREFIXES[flag.placeholder] + flag.help
     if flag.aliases:
         text += f" This is aliased as -{', -'.join(flag.aliases)}."
     if flag.default:

@@ -204,6 +204,11 @@ def _check(command: Command, context: Context) -> None:
     if flag is not None and context.format not in flag.choices:
         given = context.flags.text("format")
         raise UsageFailed(f"Invalid output format: {given} (there are {', '.join(flag.choices)})")
+    for flag in command.flags:
+        if flag.placeholder == "unsupported" and context.flags.is_set(flag.name):
+            raise UsageFailed(f"-{flag.name} is not supported. {flag.help}")
+        if flag.placeholder == "ignored" and context.flags.is_set(flag.name):
+            context.streams.note(f"WARNING! -{flag.name} has no effect. {flag.help}")
     count = len(context.arguments)
     if count < command.arguments_min:
         raise UsageFailed(f"Not enough arguments (expected {command.expected()}, got {count})")

@@ -9,7 +9,7 @@ from strongroom_node.cli.plain import human_seconds, is_duration_name, plain, qu
 from strongroom_node.cli.streams import OutputFailed
 from strongroom_node.cli.table import key_value
 from strongroom_node.client.json_text import write_json
-from strongroom_node.client.request import escape_markup
+from strongroom_node.client.request import WARNING_HEADER, Reply, escape_markup
 from strongroom_node.client.secret import Body, Secret
 
 Row = tuple[str, str]
@@ -66,6 +66,12 @@ def print_warnings(context: Context, warnings: list[str] | None) -> None:
     for warning in warnings:
         context.streams.note(wrap(f"* {warning}", 2))
     context.streams.note()
+
+
+def print_reply_warnings(context: Context, reply: Reply) -> None:
+    """Print the warnings of a response that is not printed itself. A 204 has its warning in a header."""
+    secret, header = reply.secret(), reply.headers.get(WARNING_HEADER)
+    print_warnings(context, [header] if header else secret.warnings if secret else None)
 
 
 def print_secret(context: Context, secret: Secret | None) -> int:

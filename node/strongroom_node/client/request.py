@@ -9,6 +9,7 @@ from strongroom_node.client.json_text import read_json, unfit_name, write_json
 from strongroom_node.client.secret import Body, Secret, parse_secret
 
 TOKEN_HEADER = "X-Vault-Token"
+WARNING_HEADER = "X-Strongroom-Warning"
 MERGE_PATCH = "application/merge-patch+json"
 # Characters Go leaves alone in a path, less "$", which a shell would expand in the printed curl command.
 PATH_SAFE = "/:@&=+,;~"

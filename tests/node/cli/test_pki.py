@@ -93,3 +93,59 @@ def test_what_needs_care(vault):
     assert "allow_any_name" in out
     code, out, _ = vault("pki", "health-check", "-list")
     assert (code, out.splitlines()[0]) == (0, "ca_validity_period")
+
+
+def test_an_issuer_with_an_existing_key_and_the_criteria_of_a_match(vault):
+    root = "cli-root/issuer/default"
+    assert vault("secrets", "enable", "-path=cli-keys", "pki")[0] == 0
+    key_id = vault("write", "-field=key_id", "cli-keys/keys/generate/internal", "key_type=ec", "key_name=k")[1]
+    for name in ("first", "second"):
+        flags = ("-type=existing", f"-issuer_name={name}", "-format=json")
+        code, out, err = vault("pki", "issue", *flags, root, "cli-keys", f"common_name={name}", "key_ref=k", "ttl=9h")
+        assert code == 0, err
+        assert json.loads(out)["data"].items() >= {"issuer_name": name, "key_id": key_id}.items()
+    assert vault("pki", "issue", "-type=exported", root, "cli-keys", "common_name=x")[0] == 1
+
+    def list_matches(parent, *flags):
+        found = json.loads(
+            vault("pki", "list-intermediates", "-format=json", "-use_names", *flags, parent, "cli-keys")[1]
+        )
+        return found["cli-keys/issuer/first"], found["cli-keys/issuer/second"]
+
+    assert list_matches(root, "-path_match") == (True, True)
+    assert list_matches("cli-keys/issuer/first") == (False, False)
+    lenient = [f"-{name}=false" for name in ("subject_match", "key_id_match", "direct_sign", "indirect_sign")]
+    assert list_matches("cli-keys/issuer/first", *lenient) == (True, True)
+    assert list_matches("cli-keys/issuer/first", *lenient, "-path_match") == (True, False)
+
+
+def test_the_return_indicator_sets_the_lowest_exit_code(vault):
+    codes = {"informational": 4, "critical": 4, "permission": 0, "nonsense": 1}
+    assert {name: vault("pki", "health-check", f"-return-indicator={name}", "cli-root")[0] for name in codes} == codes
+
+
+def test_a_health_config_selects_checks_and_thresholds(vault, tmp_path):
+    def check(config, *flags):
+        (tmp_path / "health.json").write_text(json.dumps(config))
+        return vault(
+            "pki", "health-check", "-format=json", f"-health-config={tmp_path}/health.json", *flags, "cli-root"
+        )
+
+    thresholds = {"enabled": True, "root_expiry_critical": "1d", "root_expiry_warning": "40d"}
+    code, out, err = check({"ca_validity_period": thresholds}, "-default-disabled")
+    assert (code, list(json.loads(out)), err) == (3, ["ca_validity_period"], "")
+    assert check({"ca_validity_period": thresholds}, "-default-disabled", "-return-indicator=critical")[0] == 0
+    assert check({"too_many_certs": {"enabled": True, "count_critical": "1"}}, "-default-disabled")[0] == 4
+
+    assert vault("write", "cli-root/roles/local", "allow_localhost=true")[0] == 0
+    assert "allow_localhost=false" in check({"role_allows_localhost": {"enabled": True}}, "-default-disabled")[1]
+    assert "allow_localhost=false" not in check({"role_allows_localhost": {"enabled": False}})[1]
+
+    assert "no effect: tidy_last_run.last_run_warning" in check({"tidy_last_run": {"last_run_warning": "2d"}})[2]
+    for config, message in (
+        ({"hardware_backed_root": {"enabled": True}}, "hardware_backed_root is not available"),
+        ({"ca_validity_period": {"root_expiry_warning": "soon"}}, "root_expiry_warning must be a duration"),
+        ([], "expected a JSON object"),
+    ):
+        code, _, err = check(config)
+        assert (code, message in err) == (1, True)

@@ -348,3 +348,20 @@ def test_sizes_for_people() -> None:
     assert [readable(count) for count in (0, 999, 1000, 12_345_678, 5 * 10**12)] == [
         "0 B", "999 B", "1.0 kB", "12.3 MB", "5.0 TB"
     ]  # fmt: skip
+
+
+def test_inspect_breaks_keys_down_by_depth_and_filter(strongroom, tmp_path: Path) -> None:
+    path = tmp_path / "a.snap"
+    path.write_bytes(WHOLE)
+
+    def read_keys(*flags: str):
+        return json.loads(strongroom(*SNAPSHOT, "inspect", "-format=json", *flags, str(path)).out).get("keys")
+
+    assert read_keys("-depth=1") == read_keys()
+    assert len(read_keys("-depth=0")) == 400
+    assert list(read_keys("-filter=logical/039")) == [f"logical/039{digit}" for digit in range(10)]
+    assert read_keys("-filter=logical/039", "-depth=1")["logical"]["records"] == 10
+    assert read_keys("-details=false") is None
+    assert "logical/0399" in strongroom(*SNAPSHOT, "inspect", "-depth=2", str(path)).out
+    for flags in (["-depth=-1"], ["-details=false", "-filter=a"]):
+        assert strongroom(*SNAPSHOT, "inspect", *flags, str(path)).code == 1

@@ -3,6 +3,7 @@
 from typing import Any, Final
 
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.raft import DR_TOKEN
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
@@ -112,16 +113,23 @@ def _renamed(value: Any) -> Any:
     return renamed
 
 
-GET_CONFIG: Final = Command("[options]", "Shows how autopilot is set up.", _get_config, flags=(FORMAT,))
-STATE: Final = Command("[options]", "Shows how autopilot sees each server.", _state, flags=(FORMAT,))
+GET_CONFIG: Final = Command("[options]", "Shows how autopilot is set up.", _get_config, flags=(FORMAT, DR_TOKEN))
+STATE: Final = Command("[options]", "Shows how autopilot sees each server.", _state, flags=(FORMAT, DR_TOKEN))
 SET_CONFIG: Final = Command(
     "[options]",
     "Changes how autopilot is set up; what is not given stays.",
     _set_config,
     flags=(
         FORMAT,
+        DR_TOKEN,
         Flag("cleanup-dead-servers", "Whether dead servers are removed.", kind="*bool"),
         Flag("dead-server-last-contact-threshold", "How long without contact makes a server dead.", kind="duration"),
+        Flag(
+            "disable-upgrade-migration",
+            "Autopilot never migrates between versions.",
+            kind="*bool",
+            placeholder="ignored",
+        ),
         Flag("last-contact-threshold", "How long without contact makes a server unhealthy.", kind="duration"),
         Flag("max-trailing-logs", "How many entries a healthy server may be behind.", kind="uint"),
         Flag("min-quorum", "Below this many servers, dead ones are not removed.", kind="uint"),

@@ -10,7 +10,7 @@ from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.output import nothing_found, print_secret, print_value, print_warnings
 from strongroom_node.cli.plain import plain
 from strongroom_node.cli.table import table
-from strongroom_node.client.request import clean_path
+from strongroom_node.client.request import WARNING_HEADER, clean_path
 from strongroom_node.client.secret import Secret
 
 FORCE: Final = Flag("force", "Go on without key=value data.", kind="bool", aliases=("f",))
@@ -55,7 +55,7 @@ def _send(context: Context, method: str) -> int:
     if method == "PATCH":
         body = data
     reply = context.call(f"Error writing data to {path}", method, path, body)
-    if ignored := reply.headers.get("X-Strongroom-Warning"):  # of an answer without a body, which can have no warnings
+    if ignored := reply.headers.get(WARNING_HEADER):  # of an answer without a body, which can have no warnings
         print_warnings(context, [ignored])
     return written(context, reply.secret(), path)
 
@@ -159,13 +159,16 @@ def _unwrap(context: Context) -> int:
     return print_secret(context, secret)
 
 
+SNAPSHOT_ID: Final = Flag(
+    "snapshot-id", "Single paths cannot be read from a snapshot; restore the whole snapshot.", placeholder="unsupported"
+)
 READ: Final = Command(
     "[options] PATH [K=V...]",
     """Reads what is at a path: a secret, credentials made on the spot, configuration.
 
     $ vault read secret/data/my-secret""",
     _read,
-    flags=OUTPUT,
+    flags=(*OUTPUT, SNAPSHOT_ID),
     arguments_min=1,
     arguments_max=MANY,
     completes="paths",
@@ -213,6 +216,7 @@ LIST: Final = Command(
     flags=(
         FORMAT,
         DETAILED._replace(section="Output Options", variable="DETAILED"),
+        SNAPSHOT_ID,
         Flag("after", "Begin after this key, where the path supports pages."),
         Flag("limit", "At most this many keys, where the path supports pages.", kind="int", default="-1"),
     ),

@@ -52,7 +52,8 @@ def _run(context: Context) -> int:
         raise UsageFailed(f"Error: output already exists: {folder}") from error
     except OSError as error:
         raise UsageFailed(f"Error: {folder}: {(error.strerror or '').lower()}") from error
-    interval, duration = flags.number("interval") / SECOND, flags.number("duration") / SECOND
+    duration = flags.number("duration") / SECOND
+    intervals = {name: flags.number("metrics-interval" if name == "metrics" else "interval") / SECOND for name in ASKED}
     client = context.client()
     refused: dict[str, str] = {}  # the reason for each target of which the bundle has nothing else
     if "log" in targets:
@@ -60,7 +61,7 @@ def _run(context: Context) -> int:
     profiling = _beside(_profile, client, folder, duration, refused) if "pprof" in targets else None
     records: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in ASKED}
     try:
-        _collect(client, records, max(interval, 1.0), duration)
+        _collect(client, records, intervals, duration)
     except KeyboardInterrupt:
         context.streams.note("Interrupted: the bundle gets what there is.")
     for name, answers in records.items():
@@ -91,17 +92,23 @@ def _reason(errors: Iterable[str]) -> str:
 
 
 def _collect(
-    client: Client, records: dict[str, list[dict[str, Any]]], interval_seconds: float, duration_seconds: float
+    client: Client, records: dict[str, list[dict[str, Any]]], intervals: dict[str, float], duration_seconds: float
 ) -> None:
-    """Add answers until the time is over. Raises CommandFailed if the server is away from the beginning."""
+    """Poll each target at its interval in seconds, and once more at the end.
+
+    Raises CommandFailed if the server is unreachable from the start.
+    """
     end = time.monotonic() + duration_seconds
+    due_times = dict.fromkeys(records, 0.0)
     while True:
-        for name, answers in records.items():
-            answers.append(_ask(client, ASKED[name], is_first=not any(records.values())))
-        left = end - time.monotonic()
-        if left <= 0:
+        now = time.monotonic()
+        for name, responses in records.items():
+            if now >= min(due_times[name], end):
+                responses.append(_ask(client, ASKED[name], is_first=not any(records.values())))
+                due_times[name] = now + max(intervals[name], 1.0)
+        if now >= end:
             return
-        time.sleep(min(interval_seconds, left))
+        time.sleep(max(min([end, *due_times.values()]) - time.monotonic(), 0))
 
 
 def _ask(client: Client, path: str, *, is_first: bool) -> dict[str, Any]:
@@ -169,7 +176,7 @@ DEBUG: Final = Command(
         Flag("duration", "How long to ask.", kind="duration", default="2m"),
         Flag("interval", "How often to ask.", kind="duration", default="30s"),
         Flag("log-format", "How the log is written.", default="standard", choices=FORMATS),
-        Flag("metrics-interval", "Kept for old scripts.", kind="duration", is_hidden=True),
+        Flag("metrics-interval", "How often to collect metrics.", kind="duration", default="10s"),
         Flag("output", "Where the bundle goes."),
         Flag("target", "What to ask about. May be repeated.", kind="strings", choices=TARGETS),
     ),

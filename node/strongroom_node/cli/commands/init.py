@@ -150,6 +150,13 @@ With an auto-unseal seal the shares are recovery keys.
     _run,
     flags=(
         FORMAT,
+        Flag(
+            "consul-auto",
+            "Nodes are not discovered through Consul; pass one node's address with -address.",
+            kind="bool",
+            placeholder="unsupported",
+        ),
+        Flag("consul-service", "It applies only to -consul-auto.", placeholder="ignored"),
         Flag("key-shares", "How many unseal keys to make.", kind="int", default="5", aliases=("n",), section=_COMMON),
         Flag("key-threshold", "How many of them unseal.", kind="int", default="3", aliases=("t",), section=_COMMON),
         Flag(

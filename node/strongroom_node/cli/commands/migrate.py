@@ -53,6 +53,7 @@ which other nodes join with empty folders.""",
     _run,
     flags=(
         Flag("config", "The file with storage_source and storage_destination.", kind="strings"),
+        Flag("log-level", "The command prints only its result.", placeholder="ignored"),
         Flag("max-parallel", "Kept for old scripts: one copy runs.", default="10"),
         Flag("reset", "Kept for old scripts: there is no lock to reset.", kind="bool"),
         Flag("start", "Not available: a copy is whole, or there is none."),

@@ -18,6 +18,7 @@ from strongroom_node.cli.commands.mounts import (
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.output import print_reply_warnings
 from strongroom_node.cli.plain import plain
 
 DETAILED: Final = Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")
@@ -52,7 +53,9 @@ class Mounted(NamedTuple):
             "external_entropy_access": flags.on("external-entropy-access"),
             "options": options_of(context),
         }
-        context.call(self.enabling_failed.format(kind), "POST", f"{self.api}/{path}", body)
+        print_reply_warnings(
+            context, context.call(self.enabling_failed.format(kind), "POST", f"{self.api}/{path}", body)
+        )
         thing = f"{kind} plugin" if kind == "plugin" else f"{kind} {self.noun}"
         context.streams.line(f"Success! Enabled {self.enabled.format(thing)} at: {path}")
         return OK
@@ -81,7 +84,7 @@ class Mounted(NamedTuple):
         """Run `tune`."""
         path = context.arguments[0].strip("/") + "/"
         url = f"sys/mounts/{self.prefix}{path}tune"
-        context.call(f"Error tuning {self.noun} {path}", "POST", url, tune_body(context))
+        print_reply_warnings(context, context.call(f"Error tuning {self.noun} {path}", "POST", url, tune_body(context)))
         context.streams.line(f"Success! Tuned the {self.noun} at: {path}")
         return OK
 

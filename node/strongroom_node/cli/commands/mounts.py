@@ -53,9 +53,10 @@ def tune_flags(noun: str) -> tuple[Flag, ...]:
         Flag("options", "A key=value option of the mount. May be repeated.", kind="key=value"),
         Flag("plugin-version", "The version of the plugin to run."),
         Flag("version", f"The version of the {noun}.", kind="int"),
-        Flag(
-            "allowed-managed-keys", "A managed key the mount may use. May be repeated.", kind="strings", is_hidden=True
-        ),
+        Flag("allowed-managed-keys", "A managed key the mount may use. May be repeated.", kind="strings"),
+        Flag("identity-token-key", "The key that signs plugin identity tokens; only Vault Enterprise uses it."),
+        Flag("override-pinned-version", "Prefer -plugin-version to a pinned version.", kind="*bool"),
+        Flag("trim-request-trailing-slashes", "Remove a trailing slash from the path of a write.", kind="*bool"),
     )
 
 
@@ -66,7 +67,7 @@ def enable_flags(noun: str) -> tuple[Flag, ...]:
         Flag("force-no-cache", "Never cache what the mount stores.", kind="bool"),
         Flag("local", "Neither replicate the mount nor have replication remove it.", kind="bool"),
         Flag("path", f"Where the {noun} is mounted; its type's name unless given."),
-        Flag("plugin-name", "The name of the plugin in the catalog.", is_hidden=True),
+        Flag("plugin-name", 'The name of the plugin in the catalog, if the type is "plugin".'),
         Flag("seal-wrap", "Wrap the mount's critical values with the seal.", kind="bool"),
     )
 
@@ -88,7 +89,7 @@ def enable_config(context: Context) -> Body:
         "max_lease_ttl": format_duration(flags.number("max-lease-ttl")),
         "force_no_cache": flags.on("force-no-cache"),
     }
-    return config | _lists(context) | _texts(context)
+    return config | _lists(context) | _collect_settings(context)
 
 
 def tune_body(context: Context) -> Body:
@@ -101,7 +102,7 @@ def tune_body(context: Context) -> Body:
     if flags.given("description"):
         body["description"] = flags.text("description")
     body |= {"max_lease_ttl": _ttl(context, "max-lease-ttl"), "force_no_cache": False}
-    body |= _lists(context) | _texts(context)
+    body |= _lists(context) | _collect_settings(context)
     lockout = _lockout(context)
     return {**body, "user_lockout_config": lockout} if lockout else body
 
@@ -117,17 +118,15 @@ def _lists(context: Context) -> Body:
     return {key: context.flags.many(name) for name, key, _ in _HEADER_LISTS if context.flags.given(name)}
 
 
-def _texts(context: Context) -> Body:
-    names = (
-        ("listing-visibility", "listing_visibility"),
-        ("plugin-version", "plugin_version"),
-        ("token-type", "token_type"),
-    )
+def _collect_settings(context: Context) -> Body:
+    """Collect the given flags whose request field has the same name."""
     flags = context.flags
-    found: Body = {key: flags.text(name) for name, key in names if flags.has(name) and flags.given(name)}
-    if flags.given("allowed-managed-keys"):
-        found["allowed_managed_keys"] = flags.many("allowed-managed-keys")
-    return found
+    readers = (
+        (flags.text, ("listing-visibility", "plugin-version", "token-type", "identity-token-key")),
+        (flags.many, ("allowed-managed-keys", "delegated-auth-accessors")),
+        (flags.on, ("override-pinned-version", "trim-request-trailing-slashes")),
+    )
+    return {name.replace("-", "_"): read(name) for read, names in readers for name in names if flags.given(name)}
 
 
 def _lockout(context: Context) -> Body:

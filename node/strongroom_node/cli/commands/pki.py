@@ -13,6 +13,15 @@ from strongroom_node.cli.table import table
 _CSR_ONLY: Final = ("key_type", "key_bits", "key_name", "key_ref", "add_basic_constraints")
 _SIGNED_ONLY: Final = ("ttl", "not_after", "max_path_length", "permitted_dns_domains", "use_pss")
 _LISTS: Final = ("ou", "organization", "country", "locality", "province", "street_address", "postal_code")
+_KEY_SOURCES: Final = ("internal", "existing", "kms")
+_CRITERIA: Final = (
+    (Flag("subject_match", "Require the parent's subject as the issuer name.", "bool", "true"), "subject_match"),
+    (Flag("key_id_match", "Require the parent's key ID as the authority key ID.", "bool", "true"), "key_id_match"),
+    (Flag("direct_sign", "Require a signature by the parent's key.", "bool", "true"), "signature_match"),
+    (Flag("indirect_sign", "Require that trusting the parent is enough to trust it.", "bool", "true"), "trust_match"),
+    (Flag("path_match", "Require the parent in the CA chain.", "bool"), "path_match"),
+)
+"""The flags of `list-intermediates`, each with the result of `verify-sign` that it requires."""
 
 
 def _issuer(context: Context, path: str) -> dict[str, Any]:
@@ -72,8 +81,12 @@ def _list_intermediates(context: Context) -> int:
     found: dict[str, bool] = {}
     for place in places:
         for path in [place] if "/issuer/" in place else _issuers(context, place):
-            compared = _compared(parent, _issuer(context, path))
-            found[path] = compared["subject_match"] and compared["key_id_match"] and compared["signature_match"]
+            child = _issuer(context, path)
+            compared = _compared(parent, child)
+            name = child.get("issuer_name") if context.flags.on("use_names") else ""
+            found[f"{path.partition('/issuer/')[0]}/issuer/{name}" if name else path] = all(
+                compared[criterion] for flag, criterion in _CRITERIA if context.flags.on(flag.name)
+            )
     if context.format != "table":
         return print_value(context, found)
     rows = [(path, str(is_match).lower()) for path, is_match in sorted(found.items())]
@@ -175,10 +188,13 @@ def _make(context: Context, parent: str, mount: str, data: dict[str, Any]) -> in
     """Make a key and a CSR in one mount, have it signed by an issuer of another, and bring the result back."""
     if not data:
         raise UsageFailed("Name the new issuer: common_name=...")
+    key_source = context.flags.text("type") if context.flags.has("type") else "internal"
+    if key_source not in _KEY_SOURCES:
+        raise UsageFailed(f"Invalid -type: {key_source} (use {', '.join(_KEY_SOURCES)})")
     child, above = mount.strip("/"), parent.strip("/").removesuffix("/json")
     _issuer(context, above)
     asked = {name: value for name, value in data.items() if name not in _SIGNED_ONLY}
-    made = context.call("Error making a CSR", "PUT", f"{child}/intermediate/generate/internal", asked).data()
+    made = context.call("Error making a CSR", "PUT", f"{child}/intermediate/generate/{key_source}", asked).data()
     wishes = {name: value for name, value in data.items() if name not in _CSR_ONLY}
     wishes |= {"csr": made["csr"], "format": "pem_bundle"}
     signed = context.call(f"Error signing with {parent}", "PUT", f"{above}/sign-intermediate", wishes).data()
@@ -186,7 +202,8 @@ def _make(context: Context, parent: str, mount: str, data: dict[str, Any]) -> in
     brought = context.call("Error importing the issuer", "PUT", f"{child}/intermediate/set-signed", body).data()
     mapping = brought.get("mapping")
     names = mapping if isinstance(mapping, dict) else {}
-    issuer = next((name for name, key in names.items() if key == made["key_id"]), "")
+    imported = brought.get("imported_issuers") or ()  # an existing key may have older issuers too
+    issuer = next((name for name in (*imported, *names) if names.get(name) == made["key_id"]), "")
     if name := context.flags.text("issuer_name"):
         context.call("Error naming the issuer", "PUT", f"{child}/issuer/{issuer}", {"issuer_name": name})
     return print_secret(context, context.call("", "GET", f"{child}/issuer/{issuer}").secret())
@@ -210,7 +227,11 @@ LIST_INTERMEDIATES: Final = Command(
 
     $ vault pki list-intermediates root/issuer/default""",
     _list_intermediates,
-    flags=(FORMAT,),
+    flags=(
+        FORMAT,
+        Flag("use_names", "Show issuers by name, if they have one, instead of by ID.", kind="bool"),
+        *(flag for flag, _ in _CRITERIA),
+    ),
     arguments_min=1,
     arguments_max=MANY,
 )
@@ -220,7 +241,16 @@ ISSUE: Final = Command(
 
     $ vault pki issue root/issuer/default pki common_name="Example Issuing" ttl=8760h""",
     _issue,
-    flags=(*OUTPUT, _NAME),
+    flags=(
+        *OUTPUT,
+        _NAME,
+        Flag(
+            "type",
+            'The source of the key: "internal" generates one, and "existing" uses the one that key_ref names.',
+            default="internal",
+            choices=_KEY_SOURCES,
+        ),
+    ),
     arguments_min=3,
     arguments_max=MANY,
 )

@@ -5,8 +5,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Literal, NamedTuple
 
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.pki_health_config import PARENTS, HealthConfig, load_health_config
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed
+from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.table import fitted
@@ -21,7 +22,16 @@ CODES: Final[dict[str, int]] = {
 }
 """Exit codes: the highest of all findings is that of the command."""
 
-CERTIFICATES_MANY: Final = 50_000
+RETURN_INDICATORS: Final = {
+    "default": CODES["informational"],
+    "informational": CODES["informational"],
+    "warning": CODES["warning"],
+    "critical": CODES["critical"],
+    "permission": CODES["insufficient_permissions"],
+}
+"""The lowest exit code that each `-return-indicator` passes on; lower ones become 0."""
+
+_SEVERITIES: Final[tuple[Status, ...]] = ("critical", "warning", "informational")
 _WIDTH: Final = 120
 _HEADERS: Final = ("link", "location", "replay-nonce")
 
@@ -37,8 +47,8 @@ class Finding(NamedTuple):
 class Mount:
     """What a mount says of itself. Each question is asked when a check needs it."""
 
-    def __init__(self, context: Context, path: str, now: datetime) -> None:
-        self.path, self.now = path.strip("/"), now
+    def __init__(self, context: Context, path: str, now: datetime, config: HealthConfig) -> None:
+        self.path, self.now, self.config = path.strip("/"), now, config
         self._context = context
 
     def read(self, path: str, *, is_list: bool = False) -> dict[str, Any]:
@@ -64,14 +74,11 @@ def _lasts(mount: Mount, path: str, what: str, ends: datetime, limits: dict[Stat
 def _authorities(mount: Mount) -> Iterator[Finding]:
     from cryptography import x509
 
-    limits: dict[Status, timedelta] = {
-        "critical": timedelta(30),
-        "warning": timedelta(90),
-        "informational": timedelta(180),
-    }
     for name in mount.names("issuers"):
         text = str(mount.read(f"issuer/{name}/json").get("certificate", ""))
         certificate = x509.load_pem_x509_certificate(text.encode())
+        kind = "root" if certificate.issuer == certificate.subject else "intermediate"
+        limits = {each: mount.config.get_period("ca_validity_period", f"{kind}_expiry_{each}") for each in _SEVERITIES}
         yield _lasts(mount, f"/{mount.path}/issuer/{name}", "The issuer", certificate.not_valid_after_utc, limits)
 
 
@@ -84,19 +91,27 @@ def _lists(mount: Mount) -> Iterator[Finding]:
             found = x509.load_pem_x509_crl(text.encode())
             ends = found.next_update_utc or mount.now
             path = f"/{mount.path}/issuer/{name}/crl"
-            yield _lasts(mount, path, "The revocation list", ends, {"critical": (ends - found.last_update_utc) / 20})
+            percent = min(max(mount.config.get_number("crl_validity_period", "crl_expiry_pct_critical"), 0), 100)
+            limit = (ends - found.last_update_utc) * (100 - percent) / 100
+            yield _lasts(mount, path, "The revocation list", ends, {"critical": limit})
 
 
 def _roles(mount: Mount) -> Iterator[Finding]:
+    is_enabled = mount.config.is_enabled
     for name in mount.names("roles"):
         role, path = mount.read(f"roles/{name}"), f"/{mount.path}/roles/{name}"
-        if role.get("allow_any_name"):
+        has_wildcards = role.get("allow_glob_domains") and role.get("allow_wildcard_certificates")
+        if role.get("allow_any_name") and is_enabled("role_allows"):
             yield Finding("warning", path, "The role allows every name: set allowed_domains instead of allow_any_name")
-        elif role.get("allow_glob_domains") and role.get("allow_wildcard_certificates"):
+        elif has_wildcards and is_enabled("role_allows_glob_wildcards"):
             yield Finding(
                 "warning", path, "The role allows patterns and wildcards: set allow_wildcard_certificates=false"
             )
-        if role.get("allow_localhost") and not role.get("allow_any_name"):
+        if (
+            role.get("allow_localhost")
+            and is_enabled("role_allows_localhost")
+            and not (role.get("allow_any_name") and is_enabled("role_allows"))
+        ):
             yield Finding(
                 "informational", path, "The role allows localhost: set allow_localhost=false if nobody needs it"
             )
@@ -112,16 +127,21 @@ def _tidy(mount: Mount) -> Iterator[Finding]:
 
 def _certificates(mount: Mount) -> Iterator[Finding]:
     number = len(mount.names("certs"))
-    if number >= CERTIFICATES_MANY:
-        yield Finding("warning", f"/{mount.path}/certs", f"There are {number} certificates or more: remove old ones")
-    else:
-        yield Finding("ok", f"/{mount.path}/certs", f"There are {number} certificates")
+    for status in _SEVERITIES[:2]:
+        if number >= mount.config.get_number("too_many_certs", f"count_{status}"):
+            yield Finding(status, f"/{mount.path}/certs", f"There are {number} certificates or more: remove old ones")
+            return
+    yield Finding("ok", f"/{mount.path}/certs", f"There are {number} certificates")
 
 
 def _acme(mount: Mount) -> Iterator[Finding]:
     path = f"/{mount.path}/config/acme"
     if not mount.read("config/acme").get("enabled"):
-        yield Finding("informational", path, "ACME is off: with it web servers renew their certificates by themselves")
+        if mount.config.is_enabled("enable_acme_issuance"):
+            message = "ACME is off: with it web servers renew their certificates by themselves"
+            yield Finding("informational", path, message)
+        return
+    if not mount.config.is_enabled("allow_acme_headers"):
         return
     sent = [
         str(name).lower() for name in mount.read(f"/sys/mounts/{mount.path}/tune").get("allowed_response_headers") or []
@@ -143,9 +163,12 @@ CHECKS: Final[dict[str, Callable[[Mount], Iterator[Finding]]]] = {
 
 
 def findings(mount: Mount) -> dict[str, list[Finding]]:
-    """The results of all checks."""
+    """Run the enabled checks."""
     found = {}
     for name, check in CHECKS.items():
+        parts = [part for part, parent in PARENTS.items() if parent == name]
+        if not any(mount.config.is_enabled(each) for each in (name, *parts)):
+            continue
         try:
             found[name] = list(check(mount))
         except CommandFailed as error:
@@ -162,13 +185,23 @@ def _health_check(context: Context) -> int:
         for name in CHECKS:
             context.streams.line(name)
         return OK
-    found = findings(Mount(context, context.arguments[0] if context.arguments else "pki", datetime.now(UTC)))
+    flags = context.flags
+    indicator = flags.text("return-indicator")
+    if indicator not in RETURN_INDICATORS:
+        raise UsageFailed(
+            f"Invalid flag -return-indicator={indicator}; known options are {', '.join(RETURN_INDICATORS)}"
+        )
+    config = load_health_config(flags.text("health-config"), is_default_disabled=flags.on("default-disabled"))
+    if ignored := config.list_ignored():
+        context.streams.note(f"WARNING! These parameters of -health-config have no effect: {', '.join(ignored)}")
+    found = findings(Mount(context, context.arguments[0] if context.arguments else "pki", datetime.now(UTC), config))
     if context.format != "table":
         print_value(context, {name: [each._asdict() for each in results] for name, results in found.items()})
     else:
         rows = [(name, *each) for name, results in found.items() for each in results]
         context.streams.line(fitted(("check", "status", "endpoint", "message"), rows, _WIDTH))
-    return max((CODES[each.status] for results in found.values() for each in results), default=OK)
+    code = max((CODES[each.status] for results in found.values() for each in results), default=OK)
+    return code if code >= RETURN_INDICATORS[indicator] else OK
 
 
 HEALTH_CHECK: Final = Command(
@@ -179,6 +212,22 @@ HEALTH_CHECK: Final = Command(
 
 The exit code is that of the worst finding: 0 ok, 2 informational, 3 warning, 4 critical, 6 a token without rights.""",
     _health_check,
-    flags=(FORMAT, Flag("list", "List the checks.", kind="bool")),
+    flags=(
+        FORMAT,
+        Flag("default-disabled", "Run only the checks that -health-config enables.", kind="bool"),
+        Flag(
+            "health-config",
+            'A JSON file that enables checks and sets their thresholds, such as {"too_many_certs": {"enabled": true, '
+            '"count_warning": 1000}}.',
+        ),
+        Flag("list", "List the checks.", kind="bool"),
+        Flag(
+            "return-indicator",
+            'The least severe finding that causes a non-zero exit code: "informational", "warning", "critical" or '
+            '"permission".',
+            default="default",
+            choices=tuple(RETURN_INDICATORS),
+        ),
+    ),
     arguments_max=1,
 )

@@ -6,7 +6,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
-from strongroom_node.cli.output import print_map, print_map_field, print_value
+from strongroom_node.cli.output import print_map, print_map_field, print_reply_warnings, print_value
 from strongroom_node.cli.plain import plain
 from strongroom_node.client.secret import Body, order_keys
 
@@ -68,8 +68,9 @@ def _register(context: Context) -> int:
     for flag, key in (("args", "args"), ("env", "env")):
         if flags.many(flag):
             body[key] = flags.many(flag)
-    if flags.text("version"):
-        body["version"] = flags.text("version")
+    body |= {name: flags.text(name) for name in ("version", "oci_image", "runtime") if flags.text(name)}
+    if flags.on("download"):
+        body["download"] = True
     context.call(f"Error registering plugin {name}", "PUT", f"sys/plugins/catalog/{kind}/{name}", body)
     context.streams.line(f"Success! Registered plugin: {name}")
     return OK
@@ -93,10 +94,17 @@ def _reload(context: Context) -> int:
         raise UsageFailed("Only one of -plugin and -mounts may be given")
     if scope not in {"", "global"}:
         raise UsageFailed(f"Invalid reload scope: {scope}")
-    body = {"plugin": plugin, "mounts": mounts or None, "scope": scope}
-    data = context.call("Error reloading plugin/mounts", "PUT", "sys/plugins/reload/backend", body).data()
+    kind = flags.text("type")
+    if kind and mounts:
+        raise UsageFailed("Cannot specify -type with -mounts")
+    if kind and kind not in TYPES:
+        raise UsageFailed(f'"{kind}" is not a supported plugin type')
+    path = f"sys/plugins/reload/{kind}/{plugin}" if kind else "sys/plugins/reload/backend"
+    body: Body = {"scope": scope} if kind else {"plugin": plugin, "mounts": mounts or None, "scope": scope}
+    reply = context.call("Error reloading plugin/mounts", "PUT", path, body)
+    print_reply_warnings(context, reply)
     thing = f"plugin: {plugin}" if plugin else f"mounts: {plain(mounts)}"
-    reload_id = data.get("reload_id")
+    reload_id = reply.data().get("reload_id")
     if scope and reload_id:
         context.streams.line(f"Success! Reloading {thing}, reload_id: {reload_id}")
     else:
@@ -142,6 +150,9 @@ REGISTER: Final = Command(
     flags=(
         Flag("args", "An argument for the plugin. May be repeated.", kind="strings"),
         Flag("command", "The program in the plugin folder; the name unless given."),
+        Flag("download", "Have the server download the plugin.", kind="bool"),
+        Flag("oci_image", "The container image that runs the plugin."),
+        Flag("runtime", "The plugin runtime for -oci_image."),
         Flag("env", "A KEY=value variable for the plugin. May be repeated.", kind="strings"),
         Flag("sha256", "The program's SHA-256."),
         VERSION,
@@ -165,6 +176,7 @@ RELOAD: Final = Command(
         Flag("mounts", "A mount's path. May be repeated.", kind="strings"),
         Flag("plugin", "The plugin's name."),
         Flag("scope", '"global" for every node of the cluster.', choices=("global",)),
+        Flag("type", "The type of the plugin that -plugin names; all types if omitted.", choices=tuple(TYPES)),
     ),
 )
 RELOAD_STATUS: Final = Command(

@@ -129,6 +129,9 @@ def _demote(context: Context) -> int:
     return OK
 
 
+DR_TOKEN: Final = Flag(
+    "dr-token", "There is no disaster recovery replication; use an ordinary token.", placeholder="unsupported"
+)
 JOIN: Final = Command(
     "[options] [LEADER_ADDRESS]",
     """Joins this node to the cluster whose leader has that API address.
@@ -147,12 +150,14 @@ JOIN: Final = Command(
     ),
     arguments_max=1,
 )
-LIST_PEERS: Final = Command("[options]", "Lists the servers of the raft cluster.", _list_peers, flags=(FORMAT,))
+LIST_PEERS: Final = Command(
+    "[options]", "Lists the servers of the raft cluster.", _list_peers, flags=(FORMAT, DR_TOKEN)
+)
 REMOVE_PEER: Final = Command(
     "[options] SERVER_ID",
     "Removes a server from the raft cluster.",
     _remove,
-    flags=(FORMAT,),
+    flags=(FORMAT, DR_TOKEN),
     arguments_max=MANY,
 )
 PROMOTE: Final = REMOVE_PEER._replace(help="Gives a permanent non-voter a vote.", run=_promote)

@@ -1,6 +1,15 @@
 """`secrets enable`, `disable`, `list`, `tune` and `move`."""
 
+from typing import Final
+
 from strongroom_node.cli.commands.mount_commands import Mounted, mount_commands
+from strongroom_node.cli.flags import Flag
+
+DELEGATED_AUTH: Final = Flag(
+    "delegated-auth-accessors",
+    "An auth mount to which the engine may delegate logins. May be repeated.",
+    kind="strings",
+)
 
 ENABLE, DISABLE, LIST, TUNE, MOVE = mount_commands(
     Mounted(
@@ -10,6 +19,8 @@ ENABLE, DISABLE, LIST, TUNE, MOVE = mount_commands(
         listing_failed="Error listing secrets engines",
         api="sys/mounts",
         prefix="",
+        enable_flags=(DELEGATED_AUTH,),
+        tune_flags=(DELEGATED_AUTH,),
     ),
     enable="""Mounts a secrets engine.
 

@@ -97,6 +97,7 @@ With -dev it keeps everything in memory, is unsealed, and is not safe for anythi
         Flag("log-rotate-bytes", "Begin a new log file after so many bytes.", kind="int"),
         Flag("log-rotate-duration", "Begin a new log file after so long.", kind="duration"),
         Flag("log-rotate-max-files", "How many old log files to keep.", kind="int"),
+        Flag("pprof-dump-dir", 'To collect profiles, use "debug -target=pprof".', placeholder="ignored"),
         Flag("recovery", "Start in recovery mode: only sys/raw, with a recovery token.", kind="bool"),
         Flag("dev", "Start a development server.", kind="bool", section=_DEV),
         Flag("dev-cluster-json", "A file to write the cluster's addresses to.", section=_DEV, is_hidden=True),

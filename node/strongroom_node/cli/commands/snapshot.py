@@ -6,6 +6,7 @@ from http.client import HTTPResponse
 from typing import Any, Final
 
 from strongroom_node.cli.archive import Archive, ArchiveBroken, read_archive, read_meta
+from strongroom_node.cli.archive_keys import KeyCounter
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
@@ -88,11 +89,12 @@ def _fill(descriptor: int, response: HTTPResponse, progress: Progress) -> None:
         raise ReplyInvalid("incomplete snapshot, unable to read complete file")
 
 
-def _read(path: str, progress: Progress) -> Archive:
-    """Check a snapshot's file. Raises ArchiveBroken or OSError."""
+def _read(path: str, progress: Progress, counter: KeyCounter | None = None) -> Archive:
+    """Check a snapshot's file, and count its keys if there is a counter. Raises ArchiveBroken or OSError."""
     whole = os.path.getsize(path)  # noqa: PTH202
     with open(path, "rb") as file:  # noqa: PTH123
-        return read_archive(file, lambda done: progress.show("Checking", done, whole))
+        take_state = counter.take if counter else lambda _chunk: None
+        return read_archive(file, lambda done: progress.show("Checking", done, whole), take_state)
 
 
 def _sync_folder(folder: str) -> None:
@@ -134,13 +136,18 @@ def _restore(context: Context) -> int:
 def _inspect(context: Context) -> int:
     """Show what a file holds, without a server."""
     path = _path(context, "Snapshot file name is required")
+    counter = _create_counter(context)
     try:
         with Progress(context.streams.stderr) as progress:
-            archive = _read(path, progress)
+            archive = _read(path, progress, counter)
     except ArchiveBroken as error:
         raise CommandFailed(f"Error reading the snapshot: {error}") from error
     except OSError as error:
         raise CommandFailed(f"Error opening snapshot file: open {path}: {(error.strerror or '').lower()}") from error
+    if counter is not None:
+        archive.meta["keys"] = counter.counts
+    elif not context.flags.on("details"):
+        archive.meta.pop("keys", None)
     if context.format != "table":
         return print_value(context, archive.meta)
     meta = {name.lower(): value for name, value in archive.meta.items()}
@@ -166,6 +173,18 @@ def _inspect(context: Context) -> int:
         context.streams.line()
         context.streams.line(table(["Key Name", "Count", "Size"], list(_counts(keys))))
     return OK
+
+
+def _create_counter(context: Context) -> KeyCounter | None:
+    """Create a counter for -depth and -filter. Without them, the counts in the snapshot's metadata are enough."""
+    flags = context.flags
+    if not flags.given("depth") and not flags.given("filter"):
+        return None
+    if not flags.on("details"):
+        raise UsageFailed("-depth and -filter can only be used with -details")
+    if flags.number("depth") < 0:
+        raise UsageFailed("Depth must be equal to or greater than 0")
+    return KeyCounter(flags.number("depth") if flags.given("depth") else 2, flags.text("filter"))
 
 
 def _servers(meta: dict[str, Any]) -> list[str]:
@@ -211,7 +230,12 @@ INSPECT: Final = Command(
 
     $ vault operator raft snapshot inspect backup.snap""",
     _inspect,
-    flags=(FORMAT,),
+    flags=(
+        FORMAT,
+        Flag("depth", "Group keys by so many path segments: 1 if omitted, 2 with -filter, 0 for each key.", kind="int"),
+        Flag("details", "Show the count and size of records by key prefix.", kind="bool", default="true"),
+        Flag("filter", "Count only the keys with this prefix."),
+    ),
     arguments_max=MANY,
     has_client=False,
     completes="files",

@@ -4,7 +4,7 @@ from typing import Final
 
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, UsageFailed
+from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_secret, print_value
 from strongroom_node.client.durations import SECOND
@@ -29,15 +29,18 @@ def _lookup(context: Context) -> int:
 
 def _renew(context: Context) -> int:
     doing, increment = "Error renewing token", context.flags.number("increment") // SECOND
-    if not context.arguments:
+    target = context.arguments[0].strip() if context.arguments else None
+    if target is None:
         reply = context.call(doing, "PUT", "auth/token/renew-self", {"increment": increment})
-        return print_secret(context, reply.secret())
-    given = context.arguments[0].strip()
-    if context.flags.on("accessor"):
-        body = {"accessor": given, "increment": increment}
-        reply = context.call(doing, "POST", "auth/token/renew-accessor", body)
+    elif context.flags.on("accessor"):
+        reply = context.call(doing, "POST", "auth/token/renew-accessor", {"accessor": target, "increment": increment})
     else:
-        reply = context.call(doing, "PUT", "auth/token/renew", {"increment": increment, "token": given})
+        reply = context.call(doing, "PUT", "auth/token/renew", {"increment": increment, "token": target})
+    auth = reply.json().get("auth")
+    if context.flags.on("fail-if-not-fulfilled") and auth and int(auth.get("lease_duration") or 0) < increment:
+        raise CommandFailed(
+            "Token renewal completed with capped duration, failing the command because of --fail-if-not-fulfilled", 1
+        )
     return print_secret(context, reply.secret())
 
 
@@ -79,7 +82,11 @@ def _revoke(context: Context) -> int:
 def _capabilities(context: Context) -> int:
     *token, path = context.arguments
     doing = "Error listing capabilities"
-    if token:
+    if context.flags.on("accessor"):
+        if not token:
+            raise UsageFailed("Not enough arguments with -accessor (expected 2, got 1)")
+        reply = context.call(doing, "POST", "sys/capabilities-accessor", {"accessor": token[0], "path": path})
+    elif token:
         reply = context.call(doing, "POST", "sys/capabilities", {"token": token[0], "path": path})
     else:
         reply = context.call(doing, "POST", "sys/capabilities-self", {"path": path})
@@ -107,7 +114,12 @@ RENEW: Final = Command(
 
     $ vault token renew -increment=30m""",
     _renew,
-    flags=(FORMAT, ACCESSOR, Flag("increment", "The time to ask for, from now.", kind="duration", aliases=("i",))),
+    flags=(
+        FORMAT,
+        ACCESSOR,
+        Flag("increment", "The time to ask for, from now.", kind="duration", aliases=("i",)),
+        Flag("fail-if-not-fulfilled", "Exit with 1 if the new TTL is shorter than -increment.", kind="bool"),
+    ),
     arguments_max=1,
 )
 REVOKE: Final = Command(
@@ -129,12 +141,12 @@ REVOKE: Final = Command(
     arguments_max=MANY,
 )
 CAPABILITIES: Final = Command(
-    "[options] [TOKEN] PATH",
+    "[options] [TOKEN | ACCESSOR] PATH",
     """Shows what a token may do on a path; the token in use without a TOKEN.
 
     $ vault token capabilities secret/data/app""",
     _capabilities,
-    flags=(FORMAT,),
+    flags=(FORMAT, ACCESSOR),
     arguments_min=1,
     arguments_max=2,
 )

@@ -1,0 +1,32 @@
+"""Counts the records of a snapshot by key prefix. Keys are plaintext, so no unseal key is needed."""
+
+from importlib import import_module
+
+from strongroom_node.cli.archive import ArchiveBroken
+
+
+class KeyCounter:
+    """Groups the keys that start with `prefix` by their first `depth` segments; 0 lists each key by itself."""
+
+    def __init__(self, depth: int, prefix: str) -> None:
+        self.counts: dict[str, dict[str, int]] = {}
+        self._depth = depth
+        self._prefix = prefix
+        # Loaded at run time, because the CLI imports no server code.
+        self._format = import_module("strongroom_cluster.raft.snapshot")
+        self._reserved = import_module("strongroom_storage.entry").RESERVED
+        self._parser = self._format.Parser()
+
+    def take(self, chunk: bytes) -> None:
+        """Count the records in the next chunk of the state. Raises ArchiveBroken."""
+        try:
+            records = self._parser.take(chunk)
+        except self._format.SnapshotInvalid as error:
+            raise ArchiveBroken(f"-depth and -filter need an intact snapshot of this program: {error}") from error
+        for key, record in records:
+            name = key.decode("utf-8", "replace")
+            if name.startswith(self._prefix) and not key.startswith(self._reserved):
+                group = "/".join(name.split("/")[: self._depth or None])
+                count = self.counts.setdefault(group, {"records": 0, "bytes": 0})
+                count["records"] += 1
+                count["bytes"] += len(key) + len(record)

@@ -1,0 +1,91 @@
+"""The configuration of `pki health-check`: which checks run, and their thresholds. Vault's file format."""
+
+from datetime import timedelta
+from typing import Any, Final, NamedTuple
+
+from strongroom_node.cli.failures import UsageFailed
+from strongroom_node.cli.streams import read_file
+from strongroom_node.client.durations import MICROSECOND, parse_duration
+from strongroom_node.client.json_text import read_json
+from strongroom_node.client.texts import decode_document
+
+DEFAULTS: Final[dict[str, dict[str, str | int]]] = {
+    "ca_validity_period": {
+        f"{kind}_expiry_{status}": period
+        for kind in ("root", "intermediate")
+        for status, period in (("critical", "30d"), ("warning", "90d"), ("informational", "180d"))
+    },
+    "crl_validity_period": {"crl_expiry_pct_critical": 95},
+    "role_allows": {},
+    "role_allows_glob_wildcards": {},
+    "role_allows_localhost": {},
+    "enable_auto_tidy": {},
+    "too_many_certs": {"count_critical": 250_000, "count_warning": 50_000},
+    "enable_acme_issuance": {},
+    "allow_acme_headers": {},
+}
+"""The checks that a file may name, with their parameters. A text is a duration."""
+
+PARENTS: Final = {
+    "role_allows_glob_wildcards": "role_allows",
+    "role_allows_localhost": "role_allows",
+    "allow_acme_headers": "enable_acme_issuance",
+}
+"""Vault's checks that are reported as part of another one here."""
+
+
+class HealthConfig(NamedTuple):
+    """The checked content of a configuration file, by check."""
+
+    checks: dict[str, dict[str, Any]]
+    is_default_disabled: bool = False
+
+    def is_enabled(self, check: str) -> bool:
+        """Check whether a check runs. A part follows its parent unless the file names it."""
+        default = self.is_enabled(PARENTS[check]) if check in PARENTS else not self.is_default_disabled
+        return bool(self.checks.get(check, {}).get("enabled", default))
+
+    def get_number(self, check: str, name: str) -> int:
+        """Return a numeric parameter. Raises ValueError."""
+        return int(str(self.checks.get(check, {}).get(name, DEFAULTS[check][name])))
+
+    def get_period(self, check: str, name: str) -> timedelta:
+        """Return a duration parameter. Raises ValueError."""
+        text = str(self.checks.get(check, {}).get(name, DEFAULTS[check][name]))
+        return timedelta(microseconds=parse_duration(text) // MICROSECOND)
+
+    def list_ignored(self) -> list[str]:
+        """List the parameters of enabled checks that have no effect here."""
+        return [
+            f"{check}.{name}"
+            for check, parameters in self.checks.items()
+            for name in parameters
+            if name != "enabled" and name not in DEFAULTS.get(check, {}) and self.is_enabled(check)
+        ]
+
+
+def load_health_config(path: str, *, is_default_disabled: bool) -> HealthConfig:
+    """Read and validate a configuration file, if `path` is not empty. Raises UsageFailed."""
+    try:
+        checks = read_json(decode_document(read_file(path), path)) if path else {}
+        return _build_config(checks, is_default_disabled=is_default_disabled)
+    except (ValueError, RecursionError) as error:
+        raise UsageFailed(f"Invalid -health-config: {error}") from error
+
+
+def _build_config(checks: object, *, is_default_disabled: bool) -> HealthConfig:
+    if not isinstance(checks, dict) or not all(isinstance(each, dict) for each in checks.values()):
+        raise ValueError("expected a JSON object with one object for each check")
+    config = HealthConfig(checks, is_default_disabled)
+    for check, parameters in config.checks.items():
+        if not isinstance(parameters.get("enabled", False), bool):
+            raise ValueError(f"{check}.enabled must be true or false")  # noqa: TRY004  -- one error type for input
+        if parameters.get("enabled") and check not in DEFAULTS:  # skipping it would report a false success
+            raise ValueError(f"the check {check} is not available; there are {', '.join(DEFAULTS)}")
+        for name, default in DEFAULTS.get(check, {}).items():
+            try:
+                (config.get_period if isinstance(default, str) else config.get_number)(check, name)
+            except (ValueError, OverflowError) as error:
+                kind = "duration" if isinstance(default, str) else "whole number"
+                raise ValueError(f"{check}.{name} must be a {kind}") from error
+    return config

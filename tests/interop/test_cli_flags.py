@@ -1,0 +1,67 @@
+"""Our CLI has the flags that Vault's help lists, on every command that both have."""
+
+import re
+import subprocess
+
+import pytest
+from support.conda import find_program
+from support.server import clean_environment
+
+from strongroom_node.cli.command import Group
+from strongroom_node.cli.lookup import load
+from strongroom_node.cli.tree import COMMANDS
+
+pytestmark = pytest.mark.interop
+
+NOT_IMPLEMENTED = {"agent", "proxy"}
+EXCEPTIONS = {
+    "snapshot-id": "Vault Enterprise only: reads from a loaded snapshot.",
+    "dr-token": "Vault Enterprise only: disaster recovery replication.",
+    "disable-upgrade-migration": "Vault Enterprise only: automated upgrades.",
+    "consul-auto": "`operator init` takes one node's address instead of discovering nodes through Consul.",
+    "consul-service": "Belongs to -consul-auto.",
+    "pprof-dump-dir": "Go profiles of the server's start; `debug` collects ours.",
+    "log-level": "Only on `operator migrate`, which logs nothing.",
+}
+"""Flags that are rejected by name, or accepted with a warning."""
+
+FLAG = re.compile(r"^  -([\w-]+)(?:=<(.*)>)?\n((?:      .*\n)*)", re.MULTILINE)
+
+
+def list_commands(nodes=COMMANDS, words=()):
+    for name, node in nodes.items():
+        if isinstance(node, Group):
+            yield from list_commands(node.children, (*words, name))
+        elif name not in NOT_IMPLEMENTED:
+            yield (*words, name), load(node)
+
+
+def read_vault_flags(words, home) -> dict[str, bool]:
+    """Read a command's flags and aliases from Vault's help, each with whether it takes a value."""
+    command = [find_program("vault", "vault"), *words, "-help"]
+    environment = clean_environment(home, {"CHECKPOINT_DISABLE": "1"})
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
+    text = result.stdout + result.stderr
+    if f"vault {' '.join(words)}" not in text:  # the command is ours alone, and this is its group's help
+        return {}
+    return {
+        name: kind not in {"", "*bool"}
+        for flag, kind, description in FLAG.findall(text)
+        for name in (flag, *re.findall(r'aliased\s+as\s+"-([\w-]+)"', description))
+    }
+
+
+@pytest.mark.timeout(300)
+def test_every_flag_of_vault_is_declared_or_a_listed_exception(tmp_path):
+    missing, placeholders, compared = [], set(), 0
+    for words, command in list_commands():
+        ours = {name: flag for flag in command.all_flags() for name in (flag.name, *flag.aliases)}
+        for name, takes_value in read_vault_flags(words, tmp_path).items():
+            compared += 1
+            if name not in ours or (ours[name].kind not in {"bool", "*bool"}) != takes_value:
+                missing.append(f"{' '.join(words)} -{name}")
+            elif ours[name].placeholder:
+                placeholders.add(name)
+    assert compared > 1500
+    assert missing == []
+    assert placeholders == set(EXCEPTIONS)
