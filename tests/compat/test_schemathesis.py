@@ -30,7 +30,7 @@ LEFT_OUT = (
     "/auth/token/(revoke|revoke-orphan|revoke-accessor)/",
     # Would make the server ask made-up hosts, or AWS and GitHub.
     "/auth/(github|jwt|ldap|radius)/config|/auth/cert/crls/",
-    "/auth/(aws|github|kubernetes)/login$|/auth/aws/role/{role}$",
+    "/auth/(aws|github|kubernetes)/login$|/auth/aws/(role/{role}|config/rotate-root)$",
     "/aws/(config/root|config/rotate-root|creds|sts|static-roles|static-creds)(/|$)",
     "/database/(config/{name}|reset|reload|rotate-root|rotate-role)(/|$)",
     "/rabbitmq/(config/connection|creds)(/|$)",

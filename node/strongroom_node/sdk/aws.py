@@ -13,7 +13,7 @@ from strongroom_node.sdk.aws_partitions import address_of, partition_of
 from strongroom_node.sdk.aws_signature import AWSKeys, signed
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
-from strongroom_node.sdk.fields import Field, Ignored, Unsupported
+from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.system import SystemView
 
 _VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
@@ -41,6 +41,9 @@ ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
 """What Vault declares beside an access key, in the engine and in the auth method."""
 ENTERPRISE_DEFAULTS: Final = {name: field.default for name, field in ENTERPRISE_FIELDS.items()}
 """Their values in a read response."""
+ENTERPRISE_ANSWER: Final[Mapping[str, Field]] = {
+    name: {bool: Bool, int: Int, str: Text}[type(value)]("Always empty.") for name, value in ENTERPRISE_DEFAULTS.items()
+}
 
 
 class AWSAway(UpstreamFailed):

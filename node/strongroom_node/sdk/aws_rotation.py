@@ -6,6 +6,7 @@ step: a task resumes from the record.
 """
 
 import asyncio
+from abc import ABC, abstractmethod
 from functools import partial
 from typing import Any, ClassVar, Final
 from xml.etree import ElementTree as ET
@@ -33,7 +34,7 @@ KEY_POLL_SECONDS: Final = 1.0
 """A new key is tried this often, at this interval. AWS usually accepts it within seconds."""
 
 
-class RootKeyEngine(Engine):
+class RootKeyEngine(Engine, ABC):
     """A mount whose configuration holds an access key of an IAM user."""
 
     root_records: ClassVar[Records[Any]]
@@ -50,9 +51,9 @@ class RootKeyEngine(Engine):
         config = self.root_records.get(self.view)
         return AWSKeys("", "") if config is None else AWSKeys(config.access_key, config.secret_key)
 
+    @abstractmethod
     async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
         """Call the configured endpoint of IAM or STS with a key. Raises AWSRefused if AWS rejects the call."""
-        raise NotImplementedError
 
     async def wait_for_key(self, keys: AWSKeys, *calls: tuple[str, str]) -> bool:
         """Wait some seconds until AWS accepts a new key for each service and action, and return whether it does."""

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.auth.aws.arn import parse_arn
 from strongroom_node.auth.aws.engine import ACCOUNTS, CLIENT, IDENTITY, Account, Client, Identity
-from strongroom_node.sdk.aws import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
+from strongroom_node.sdk.aws import ENTERPRISE_ANSWER, ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.records import updated
@@ -86,6 +86,7 @@ PATHS = (
         "config/client",
         fields=_CLIENT_FIELDS,
         describe=_describe_client,
+        answer=ENTERPRISE_ANSWER,
         decide=_changed_client,
         delete=CLIENT.delete,
         has_create=True,

@@ -43,7 +43,7 @@ class _JWKSPairs(Field):
         try:
             decoded = msgspec.json.decode(value or "[]") if isinstance(value, str) else value
             self.check_size(decoded)
-            items = decoded if isinstance(decoded, list) else [decoded]
+            items = decoded if isinstance(decoded, list | tuple) else [decoded]
             return msgspec.convert([Map().coerce(item) for item in items], list[_JWKSPair])
         except (msgspec.DecodeError, RecursionError) as error:
             raise FieldInvalid(f"expected a list of maps with jwks_url and jwks_ca_pem: {error}") from None
@@ -161,4 +161,11 @@ _FIELDS: Final[dict[str, Field]] = {
     "unsupported_critical_cert_extensions": Ignored("OpenSSL rejects a certificate with an unknown critical extension"),
 }
 
-PATHS = CONFIG.paths("config", fields=_FIELDS, describe=_describe, write=write, help="Configure where keys come from.")
+PATHS = CONFIG.paths(
+    "config",
+    fields=_FIELDS,
+    describe=_describe,
+    write=write,
+    answer={"unsupported_critical_cert_extensions": StringList("Always empty.")},
+    help="Configure where keys come from.",
+)
