@@ -15,7 +15,7 @@ from support.postgres import Postgres
 class PgBouncer(DatabaseServer):
     """One PgBouncer. It looks passwords up in PostgreSQL (`auth_user`), so new users and passwords work at once."""
 
-    stops_with = signal.SIGQUIT  # newer versions wait for their clients after SIGTERM
+    stops_with = signal.SIGKILL  # newer versions wait after SIGTERM, and background jobs ignore SIGQUIT
 
     def __init__(self, program: Package, home: Path, server: Postgres, settings: dict[str, str]) -> None:
         """Write the configuration; `settings` are those of the section `[pgbouncer]`."""

@@ -90,7 +90,7 @@ def next_step(
     if done is Step.LOG_IN and not was_set:
         return passwords, Step.SET
     refusals = passwords.refusals + 1
-    if refusals < REFUSALS_MAX:
+    if refusals < REFUSALS_MAX or done is Step.LOG_IN:  # a password that the system accepted is never discarded
         return msgspec.structs.replace(passwords, refusals=refusals), Step.GIVE_UP
     return msgspec.structs.replace(passwords, next="", refusals=0), Step.GIVE_UP
 
@@ -105,7 +105,7 @@ class Keeper(Protocol):
         """Store the record, unless somebody has written another one than `before` meanwhile: then raise."""
 
     async def set_password(self, username: str, password: str) -> None:
-        """Change the password there. Raises PasswordRefused."""
+        """Change the password. Raise PasswordRefused only if the account certainly does not have it."""
 
     async def log_in(self, username: str, password: str) -> None:
         """Try the password. Raises PasswordRefused."""

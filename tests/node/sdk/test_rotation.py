@@ -104,3 +104,14 @@ async def test_a_password_that_is_refused_twice_is_replaced():
 def test_no_password_is_shown():
     passwords = Passwords(given=Account(username="app", password="secret-1"), next="secret-2")
     assert "secret" not in f"{passwords!r} {passwords.given!r} {passwords}"
+
+
+async def test_a_password_that_was_set_is_kept_however_often_the_login_fails():
+    class Unverifiable(Users):
+        async def log_in(self, username, password):
+            raise PasswordRefused
+
+    users = Unverifiable(ONE)
+    for _ in range(4):
+        await run(users, 1)
+        assert users.lets_in(users.stored.given, users.stored.next)

@@ -9,12 +9,12 @@ from urllib.parse import unquote
 from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
-from strongroom_node.engines.database.engine import DatabaseEngine
+from strongroom_node.engines.database.engine import SENT_AS_IT_IS, DatabaseEngine
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.addresses import PASSWORD
 from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordWrong
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, USERS, Config
-from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING
+from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, check_statements
 from strongroom_node.engines.database.root import ROTATE, SHOWN_SECONDS
 from strongroom_node.engines.database.rotating import (
     REQUEST_SECONDS,
@@ -27,7 +27,7 @@ from strongroom_node.engines.database.usernames import new_name
 from strongroom_node.sdk.certificates import pem, pem_blocks
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest, RequestError
-from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import updated, with_whole_seconds
 from strongroom_node.sdk.request import Request
@@ -58,6 +58,15 @@ FIELDS: Final[Mapping[str, Field]] = {
     "rotation_period": Duration("Time between changes of the password."),
     "rotation_schedule": Text("Times of these changes instead, as a cron line in UTC."),
     "rotation_window": Duration("For how long after each of these times it may be changed."),
+    "disable_automated_rotation": Bool("Whether to suspend rotation_period and rotation_schedule."),
+    "skip_static_role_import_rotation": Bool("Default of skip_import_rotation for the connection's static roles."),
+    "rotation_policy": Ignored("there are no rotation policies; a failed rotation is retried until it succeeds"),
+    "plugin_version": Ignored("plugins are built in and have the server's version"),
+    "self_managed": Unsupported("static roles are rotated by the connection's user; give a username and password"),
+    "auth_type": Unsupported("cloud IAM logins are not available; use a password or a client certificate"),
+    "service_account_json": Ignored("it is used only with auth_type=gcp_iam, which is not available", secret=True),
+    "use_private_ip": Ignored("it is used only with auth_type=gcp_iam, which is not available"),
+    "use_psc": Ignored("it is used only with auth_type=gcp_iam, which is not available"),
     "hide_root": Bool("Whether `root-creds` never shows the password. Cannot be undone."),
     "max_connection_lifetime": Duration("After how long a session is replaced; never if 0."),
     "max_open_connections": Int("Taken, without effect: there is one session for changes."),
@@ -67,7 +76,16 @@ FIELDS: Final[Mapping[str, Field]] = {
 
 REPLACED: Final = "rotate-root has replaced the password that was given last: only another one is taken"
 
-_SHOWN: Final = ("plugin_name", "allowed_roles", "password_policy", "verify_connection")
+_SHOWN: Final = (
+    "plugin_name",
+    "allowed_roles",
+    "password_policy",
+    "verify_connection",
+    "disable_automated_rotation",
+    "skip_static_role_import_rotation",
+)
+_ROTATION_TIMES: Final = ("rotation_period", "rotation_schedule", "rotation_window")
+"""Vault shows these at the top level, and earlier releases showed them in `connection_details`."""
 _DETAILS: Final = tuple(
     name
     for name in FIELDS
@@ -81,9 +99,10 @@ def describe(config: Config) -> dict[str, Any]:
     if config.max_connection_lifetime:  # Terraform reads this one as a text
         details["max_connection_lifetime"] = format_duration(config.max_connection_lifetime)
     return {
-        **{name: getattr(config, name) for name in _SHOWN},
+        **{name: getattr(config, name) for name in (*_SHOWN, *_ROTATION_TIMES)},
         "connection_details": {**with_whole_seconds(details), "username": config.username},
         "plugin_version": "",
+        "rotation_policy": "",
         "root_credentials_rotate_statements": config.root_rotation_statements,
     }
 
@@ -150,9 +169,9 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         config = decide(before, request)
         warnings = [_moved(before or REMOVED.get(tx, name), config)] if tx.list_page(USERS + name, limit=1) else []
         CONFIGS.put(tx, name, before, config)
-        if before is None or (before.root, _times(before)) != (config.root, _times(config)):
+        if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
             now = engine.system.now()
-            at = now + REQUEST_SECONDS if config.root.next else next_rotation(*_times(config), now)
+            at = now + REQUEST_SECONDS if config.root.next else next_rotation(*config.rotation_times, now)
             task = engine.system.task(ROTATE.name, name)
             if before and before.root == config.root and task and task.at <= now + SHOWN_SECONDS:
                 at = min(at or task.at, task.at)  # somebody may have read the password
@@ -161,6 +180,10 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     await engine.system.retry_removals(name)
     if request.get("connection_url", config.connection_url) != config.connection_url:
         warnings.append("the password in connection_url is kept apart from it, and is not shown any more")
+    statements = read(config.root_rotation_statements, database.plugin.dialect)
+    warnings += check_statements("root_rotation_statements", statements)
+    if config.password_authentication not in {"", "scram-sha-256", SENT_AS_IT_IS}:
+        warnings.append("password_authentication is neither password nor scram-sha-256, and has no effect")
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
     text = "; ".join(filter(None, warnings))
@@ -182,10 +205,6 @@ def _moved(before: Config | None, config: Config) -> str:
         "stays in use, write its connection_url again and revoke their leases first; otherwise write "
         f"moved_from={old.shown_hosts}"
     )
-
-
-def _times(config: Config) -> tuple[float, str, float]:
-    return config.rotation_period, config.rotation_schedule, config.rotation_window
 
 
 async def _verify(database: Database) -> None:

@@ -3,13 +3,20 @@
 import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final, Protocol, TypeVar
 
-from strongroom_node.engines.database.plugins.port import Address, Plugin, Server, Session, StatementRefused
+from strongroom_node.engines.database.plugins.port import (
+    Address,
+    ConnectionLimitReached,
+    Plugin,
+    Server,
+    Session,
+    StatementRefused,
+)
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.connections import Connection
-from strongroom_node.sdk.errors import SystemAway, SystemRefused, Unavailable
+from strongroom_node.sdk.errors import RequestError, SystemAway, SystemRefused, Unavailable
 from strongroom_node.sdk.rotation import Account
 
 T = TypeVar("T")
@@ -147,19 +154,23 @@ class Database:
         async with asyncio.timeout(LOGIN_SECONDS):
             return await self.plugin.connect(self._address, account.username, account.password, self.config.tls)
 
-    async def refusal(self, account: Account) -> SystemRefused | None:
-        """Why the database does not let an account in; None if it does."""
+    async def try_login(self, account: Account) -> str:
+        """Return why an account cannot log in, or "" if its password is accepted.
 
-        async def attempt() -> SystemRefused | None:
+        The result does not count towards the connection's health, on which other roles depend.
+        """
+        async with self._check:
             try:
                 session = await self.connect(account)
-            except SystemRefused as error:
-                return error  # that is no trouble of the connection's own user
-            await session.close()
-            return None
-
-        async with self._check:
-            return await self._ask("login", asyncio.get_running_loop().time() + ANSWER_SECONDS, attempt())
+            except ConnectionLimitReached:
+                return ""
+            except RequestError as error:
+                return "; ".join(error.messages)
+            except OSError as error:
+                return type(error).__name__
+            with suppress(OSError):
+                await session.close()
+            return ""
 
     def _is_old(self) -> bool:
         lifetime = self.config.max_connection_lifetime

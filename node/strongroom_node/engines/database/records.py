@@ -48,11 +48,20 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Salt and digest of the password that somebody gave last, once a rotation has replaced it."""
     moved_from: tuple[str, ...] = ()
     """Former servers, as `host:port`, whose users the operator has declared to be moved or gone."""
+    disable_automated_rotation: bool = False
+    skip_static_role_import_rotation: bool = False
 
     @property
     def username(self) -> str:
         """The user that makes the others."""
         return self.root.given.username
+
+    @property
+    def rotation_times(self) -> tuple[float, str, float]:
+        """The period, schedule and window that apply to the password of the connection's user."""
+        if self.disable_automated_rotation:
+            return 0.0, "", 0.0
+        return self.rotation_period, self.rotation_schedule, self.rotation_window
 
     @property
     def tls(self) -> TLSFiles:
@@ -110,6 +119,7 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     credential_type: str = "password"
     credential_config: dict[str, str] = {}
     passwords: Passwords = Passwords(given=Account(username=""))
+    skip_import_rotation: bool = False
 
 
 CONNECTIONS_MAX: Final = 1000

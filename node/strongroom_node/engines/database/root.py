@@ -8,7 +8,7 @@ from strongroom_node.engines.database.rotating import REQUEST_SECONDS, Rotation,
 from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, done_with_warning
 from strongroom_node.sdk.rotation import Passwords
 from strongroom_node.sdk.tasks import TaskType
 
@@ -16,13 +16,12 @@ SHOWN_SECONDS: Final = 3600.0
 """A password that somebody has read changes after this time."""
 
 
-async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> float | None:
-    """Change the password; when it changes next, None for never."""
+async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
+    """Rotate the password, and return a warning or ""."""
     async with engine.rotating(f"root/{name}"):
         config = CONFIGS.get(engine.view, name)
         if config is None:
-            return None
-        times = config.rotation_period, config.rotation_schedule, config.rotation_window
+            return ""
 
         async def store(before: Passwords, after: Passwords) -> None:
             with engine.view.transaction() as tx:
@@ -32,7 +31,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
                 CONFIGS.put(tx, name, current, current.rotated(after))
                 if not is_task:
                     now = engine.system.now()
-                    at = now + REQUEST_SECONDS if after.next else next_rotation(*times, now)
+                    at = now + REQUEST_SECONDS if after.next else next_rotation(*current.rotation_times, now)
                     engine.system.schedule(tx, ROTATE.name, name, at, name)
             await tx.commit()
             engine.database(name)  # requests that wait for their turn log in with what was just stored
@@ -40,20 +39,25 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
         database = engine.database(name)
         rotation = Rotation(engine, database, config.root_rotation_statements, {}, store)
         await rotation.run(config.root)
-        return next_rotation(*times, engine.system.now()) or None
+        return rotation.warning
 
 
 async def _due(engine: DatabaseEngine, name: str) -> float | None:
     config, now = CONFIGS.get(engine.view, name), engine.system.now()
-    later = config and next_window(config.rotation_schedule, config.rotation_window, config.root, now)
-    return later or await _rotate(engine, name, is_task=True)
+    if config is None:
+        return None
+    _, schedule, window = config.rotation_times
+    if later := next_window(schedule, window, config.root, now):
+        return later
+    await _rotate(engine, name, is_task=True)
+    return next_rotation(*config.rotation_times, engine.system.now()) or None
 
 
 async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | None:
     name = CONFIGS.key(request)
     engine.database(name)
-    await _rotate(engine, name)
-    return None
+    warning = await _rotate(engine, name)
+    return done_with_warning(warning) if warning else None
 
 
 async def _read(engine: DatabaseEngine, request: Request) -> Response | None:

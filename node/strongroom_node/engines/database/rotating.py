@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import DatabaseEngine
-from strongroom_node.engines.database.plugins.port import PasswordWrong, StatementRefused
+from strongroom_node.engines.database.plugins.port import PartlyApplied, StatementRefused
 from strongroom_node.engines.database.statements import read
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.records import Struct
@@ -21,15 +21,19 @@ REQUEST_SECONDS: Final = 60.0
 """A request that changes a password ends sooner. If its node does so before, a task goes on with what it began."""
 
 
-class LoginRefused(BadRequest):
-    """The database took a password and lets nobody in with it. The one before is not known, so the record is needed."""
+class OutcomeUnknown(BadRequest):
+    """The user may have the old or the new password, so the record that holds both must stay."""
 
 
 Store = Callable[[Passwords, Passwords], Awaitable[None]]
 
 
 class Rotation:
-    """Implements `sdk.rotation.Keeper` for users of one database."""
+    """Implements `sdk.rotation.Keeper` for the users of one database.
+
+    A password that the database may have is never discarded. A failed login does not show that the password is wrong:
+    the user may be restricted to other hosts, or need a client certificate.
+    """
 
     def __init__(
         self,
@@ -39,30 +43,33 @@ class Rotation:
         policy: Mapping[str, str],
         store: Store,
     ) -> None:
-        """`statements` change a password, the usual one does if there are none; `store` writes the record."""
+        """`statements` change a password, by default those of the plugin; `store` writes the record."""
+        self.warning = ""
+        """Set if the rotation succeeded with a problem."""
         self._store = store
         self._engine = engine
         self._database = database
         plugin = database.plugin
         self._statements = read(statements or [plugin.password_statement], plugin.dialect)
         self._policy = policy
-        self._was_set = False
+        self._is_resumed = self._was_set = False
         self._refusal = ""
         self._old = Account(username="")
 
     async def run(self, passwords: Passwords) -> Passwords:
-        """Change the password, or go on with a change that has begun. Raises BadRequest if the database refuses it."""
+        """Rotate the password, or resume a rotation. Raises BadRequest if the database rejects it."""
         self._old = passwords.turn
+        if passwords.refusals and self._old.password:  # the user is known not to have the pending password
+            refused, passwords = passwords, replace(passwords, next="", refusals=0)
+            await self.store(refused, passwords)
+        self._is_resumed = bool(passwords.next)
         try:
             return await rotate(passwords, self, self._engine.system.now)
         except RotationRefused as error:
-            text = f"error setting credentials: {self._refusal or error}"
-            if self._was_set and not self._old.password:
-                raise LoginRefused(f"{text}; the password was changed, and is tried again in a minute") from None
-            raise BadRequest(text) from None
+            raise BadRequest(f"error setting credentials: {self._refusal or error}") from None
 
     def make_password(self) -> str:
-        """By the policy of the role, else of the connection."""
+        """Generate a password by the role's policy, or else the connection's."""
         return self._engine.new_password(self._policy, self._database.config)
 
     async def store(self, before: Passwords, after: Passwords) -> None:
@@ -70,27 +77,59 @@ class Rotation:
         await self._store(before, after)
 
     async def set_password(self, username: str, password: str) -> None:
-        """Change it through the connection's own user."""
-        change = await self._engine.filled(self._database, self._statements, {"name": username, "password": password})
+        """Change the password through the connection's own user."""
         try:
-            async with self._database.change() as ask:
-                await self._engine.system.require_active()
-                await ask("rotate", lambda session: session.run(change))
-        except StatementRefused as error:
+            await self._run_statements(username, password)
+        except (StatementRefused, PartlyApplied) as error:
             self._refusal = "; ".join(error.messages)
-            raise PasswordRefused from None
+            if isinstance(error, StatementRefused) and not self._is_resumed:
+                raise PasswordRefused from None
+            # Earlier statements, or an earlier attempt, may have set the password.
+            has_old_password = await self._has_old_password()
+            if has_old_password and len(self._statements) == 1:
+                raise PasswordRefused from None
+            if has_old_password or await self._database.try_login(Account(username=username, password=password)):
+                raise _outcome_unknown(self._refusal) from None
+            self.warning = f"the password was changed, but a rotation statement failed: {self._refusal}"
         self._was_set = True
 
     async def log_in(self, username: str, password: str) -> None:
-        """Try it. Where users may not come from here, it is right if the database has taken it."""
-        if self._was_set and not self._database.config.verify_connection:
+        """Verify the new password. For a static role, a failure is only a warning unless the old password works."""
+        if not self._was_set:
+            raise PasswordRefused  # set it again: a login proves nothing if the server trusts this host
+        is_root = username == self._database.config.username
+        if not (is_root or self._database.config.verify_connection):
             return
-        refusal = await self._database.refusal(Account(username=username, password=password))
-        if refusal is not None and (isinstance(refusal, PasswordWrong) or not self._was_set):
-            if self._was_set and self._old.password:
-                await self.set_password(username, self._old.password)  # so that whoever has it can go on
-            self._refusal = "; ".join(refusal.messages)
+        failure = await self._database.try_login(Account(username=username, password=password))
+        if not failure:
+            return
+        if await self._has_old_password():
+            # The statements changed another account, or a pooler has its own copy of the old password.
+            try:
+                await self._run_statements(username, self._old.password)
+            except (StatementRefused, PartlyApplied):
+                raise _outcome_unknown(failure) from None
+            self._refusal = f"only the old password logs in, so it stays; check the rotation statements: {failure}"
             raise PasswordRefused
+        if is_root:  # the connection tries both passwords, and nothing could reset a wrong one
+            raise _outcome_unknown(failure)
+        self.warning = f"the password was changed, but the verification login as {username} failed: {failure}"
+
+    async def _has_old_password(self) -> bool:
+        return bool(self._old.password) and not await self._database.try_login(self._old)
+
+    async def _run_statements(self, username: str, password: str) -> None:
+        change = await self._engine.filled(self._database, self._statements, {"name": username, "password": password})
+        async with self._database.change() as ask:
+            await self._engine.system.require_active()
+            await ask("rotate", lambda session: session.run(change))
+
+
+def _outcome_unknown(cause: str) -> OutcomeUnknown:
+    return OutcomeUnknown(
+        f"error setting credentials: {cause}; the password may have changed, so the old and the new one are both "
+        "stored until a retry succeeds"
+    )
 
 
 def with_one_kind_of_times(record: Struct, request: Request) -> Struct:

@@ -9,20 +9,21 @@ from msgspec.structs import replace
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import DatabaseEngine, NotConfigured
 from strongroom_node.engines.database.records import ROLES, STATIC, Config, StaticRole
+from strongroom_node.engines.database.role_warnings import check_statements
 from strongroom_node.engines.database.roles import NotAllowed, checked_credentials, require_allowed
 from strongroom_node.engines.database.rotating import (
     PERIOD_SECONDS_MIN,
     REQUEST_SECONDS,
-    LoginRefused,
+    OutcomeUnknown,
     Rotation,
     next_rotation,
     next_window,
     schedule_of,
     with_one_kind_of_times,
 )
-from strongroom_node.engines.database.statements import Statements
+from strongroom_node.engines.database.statements import Statements, read
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
-from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text
+from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import updated, with_whole_seconds
 from strongroom_node.sdk.request import Request
@@ -44,6 +45,9 @@ FIELDS: Final = {
     "credential_config": KeyValue("For passwords: password_policy."),
     "skip_import_rotation": Bool("Whether the first password is that of `password`, instead of a new one."),
     "password": Text("Password that the user has now.", secret=True),
+    "self_managed_password": Unsupported(
+        "users do not rotate their own passwords; give the connection a user that may change them", secret=True
+    ),
 }
 
 GROUPS_SHOWN: Final = 8
@@ -93,9 +97,12 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         engine.require_policy(role.credential_config.get("password_policy", ""))
         database = engine.database(role.db_name)
         _require_usable(name, role, database.config)
+        statements = read(role.rotation_statements, database.plugin.dialect)
+        warnings = list(check_statements("rotation_statements", statements))
         is_new = before is None or before.db_name != role.db_name
         may_skip = before is None or request.get("password")  # Terraform sends the field again without a password
-        begins = is_new and not (may_skip and request.get("skip_import_rotation", False))
+        skips = request.get("skip_import_rotation", database.config.skip_static_role_import_rotation)
+        begins = is_new and not (may_skip and skips)
         if is_new:
             given = Account(username=role.username, password="" if begins else request.get("password", ""))
             other = Account(username=role.second_username) if role.second_username else None
@@ -106,13 +113,15 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     await tx.commit()
     if begins:
         try:
-            await _rotate(engine, name)
-        except LoginRefused:
+            warnings.append(await _rotate(engine, name))
+        except OutcomeUnknown:
             raise
         except BadRequest as error:
             await _replace(engine, name, before)  # the database has refused: nothing has changed there
             raise BadRequest(f"1 error occurred:\n\t* {'; '.join(error.messages)}\n\n") from None
-    warning = await _difference(database, role) if is_new and role.second_username else ""
+    if is_new and role.second_username:
+        warnings.append(await _difference(database, role))
+    warning = "; ".join(filter(None, warnings))
     return done_with_warning(warning) if warning else None
 
 
@@ -162,12 +171,12 @@ def _next_after_write(role: StaticRole, now: float) -> float:
 # --- rotations
 
 
-async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> float | None:
-    """Rotate the password of a role; when it is next. Raises NotAllowed, or BadRequest if the database refuses."""
+async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
+    """Rotate a role's password, and return a warning or "". Raises BadRequest if the database rejects it."""
     async with engine.rotating(name):
         role = STATIC.get(engine.view, name)
         if role is None:
-            return None
+            return ""
 
         async def store(before: Passwords, after: Passwords) -> None:
             with engine.view.transaction() as tx:
@@ -187,29 +196,37 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
         engine.resting.pop(name, None)
         rotation = Rotation(engine, database, role.rotation_statements, role.credential_config, store)
         await rotation.run(role.passwords)
-        return _next(role, engine.system.now())
+        if rotation.warning:
+            _log.warning(
+                "password rotated with a warning", mount=engine.mount.path, role=name, warning=rotation.warning
+            )
+        return rotation.warning
 
 
 async def _due(engine: DatabaseEngine, name: str) -> float | None:
     """The task: one whose window is over waits for the next, and one without a connection until it has one."""
     role, now = STATIC.get(engine.view, name), engine.system.now()
-    later = role and next_window(role.rotation_schedule, role.rotation_window, role.passwords, now)
+    if role is None:
+        return None
+    if later := next_window(role.rotation_schedule, role.rotation_window, role.passwords, now):
+        return later
     try:
-        return later or await _rotate(engine, name, is_task=True)
+        await _rotate(engine, name, is_task=True)
     except (NotAllowed, NotConfigured) as error:
         reason = type(error).__name__
         if engine.resting.get(name) != reason:
             _log.warning("password not rotated", mount=engine.mount.path, role=name, error=reason)
             engine.resting[name] = reason
         return now + ALLOWED_SECONDS
+    return _next(role, engine.system.now())
 
 
 async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | None:
     name = STATIC.key(request)
     if STATIC.get(engine.view, name) is None:
         raise BadRequest("no static role found for role name")
-    await _rotate(engine, name)
-    return None
+    warning = await _rotate(engine, name)
+    return done_with_warning(warning) if warning else None
 
 
 # --- reading
@@ -224,6 +241,7 @@ def describe(role: StaticRole) -> dict[str, Any]:
         "rotation_statements": role.rotation_statements,
         **_when(role),
         **({"second_username": role.second_username} if role.second_username else {}),
+        **({"skip_import_rotation": True} if role.skip_import_rotation else {}),
         **({"credential_config": role.credential_config} if role.credential_config else {}),
     }
 
@@ -252,8 +270,10 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     given, task = role.passwords.given, engine.system.task(ROTATE.name, STATIC.key(request))
     ttl = max(0.0, task.at - engine.system.now()) if task is not None else 0.0
     data = {"username": given.username, "password": given.password, "ttl": int(ttl), **_when(role)}
-    warning = "the password is being changed: if it is refused, read again"
-    return Response(data=data, warnings=[warning] if role.passwords.next and role.passwords.other is None else [])
+    if not role.passwords.next or role.passwords.refusals or role.passwords.other is not None:
+        return Response(data=data)
+    warning = "the password is being changed: if it is refused, use next_password or read again"
+    return Response(data={**data, "next_password": role.passwords.next}, warnings=[warning])
 
 
 def _is_changing(engine: DatabaseEngine, name: str, role: StaticRole) -> bool:

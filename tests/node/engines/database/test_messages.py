@@ -1,8 +1,11 @@
 import pytest
+from asyncpg.exceptions import InternalServerError
 from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.engines.database.messages import cleaned
+from strongroom_node.engines.database.plugins import postgresql
+from strongroom_node.engines.database.plugins.port import Change, StatementRefused
 
 WRITTEN = 'CREATE ROLE "" WITH LOGIN PASSWORD \'\'; GRANT readers TO ""'
 
@@ -47,3 +50,16 @@ def test_no_six_characters_of_a_password_are_shown(password, cut):
 
 def test_a_message_that_takes_long_to_read_is_hidden():
     assert cleaned(' "a' * 100_000, WRITTEN, [], []) == "[…]"
+
+
+def test_a_server_that_rejects_verifiers_gets_a_hint():
+    error = InternalServerError.new({"C": "XX000", "M": "Neon only supports being given plaintext passwords"})
+    with pytest.raises(StatementRefused, match="set password_authentication=password"), postgresql._errors():
+        raise error
+
+
+def test_a_missing_privilege_is_explained_with_the_servers_detail():
+    detail = 'Only roles with the ADMIN option on role "readers" may grant this role.'
+    error = InternalServerError.new({"C": "42501", "M": "permission denied", "D": detail})
+    with pytest.raises(StatementRefused, match=detail), postgresql._errors(Change("app", written=WRITTEN)):
+        raise error

@@ -1,9 +1,13 @@
 """MariaDB, which commits each statement by itself."""
 
+import re
+from contextlib import closing
+
 import pymysql
 import pytest
 from support.certificates import Authority
 from support.database_server import ADMIN, ADMIN_PASSWORD
+from support.mariadb import MariaDB
 from support.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -124,11 +128,11 @@ async def test_a_user_that_cannot_be_found_again_is_not_made(node, mariadb):
     rows(mariadb, "DROP USER app@'%', maker@'%'")
 
 
-async def test_certificates_ask_for_tls(node):
-    """The server has none, and the password does not go there in the open."""
+async def test_certificates_ask_for_tls(node, mariadb):
+    """MariaDB has no certificate, and MySQL one of another CA. Neither gets the password."""
     authority = Authority().pem
     refusal = await node.refusal("update", "database/config/my", tls_ca=authority, password=ADMIN_PASSWORD)
-    assert "the server has no TLS" in str(refusal)
+    assert ("the server has no TLS" if isinstance(mariadb, MariaDB) else "is not trusted") in str(refusal)
 
 
 async def test_two_users_with_other_rights_are_noticed(node, mariadb):
@@ -140,3 +144,91 @@ async def test_two_users_with_other_rights_are_noticed(node, mariadb):
     await node.ask("delete", "database/static-roles/turns")
     rows(mariadb, "DROP USER a, b")
     rows(mariadb, "DROP ROLE shop")
+
+
+@pytest.fixture
+async def maker(node, mariadb):
+    """Switch the connection to a user with only the documented privileges."""
+    rows(mariadb, "CREATE USER maker@'%' IDENTIFIED BY 'first'")
+    rows(mariadb, "GRANT CREATE USER ON *.* TO maker@'%'")
+    rows(mariadb, "GRANT SELECT ON mysql.user TO maker@'%'")
+    rows(mariadb, "GRANT SELECT, CREATE VIEW ON app.* TO maker@'%' WITH GRANT OPTION")
+    await node.ask("update", "database/config/my", username="maker", password="first")
+    yield
+    rows(mariadb, "DROP USER maker@'%'")
+
+
+async def test_end_sessions_names_the_privileges_that_it_lacks(node, mariadb, maker):
+    await node.ask("update", "database/config/my", end_sessions=True)
+    lease = await node.ask("read", "database/creds/app")
+    revocation = {"lease_id": lease.secret.lease_id, "sync": True}
+    account = {"user": lease.data["username"], "password": lease.data["password"]}
+    with closing(pymysql.connect(host="127.0.0.1", port=mariadb.port, **account)) as session:
+        for privilege in ("PROCESS", "CONNECTION ADMIN" if isinstance(mariadb, MariaDB) else "CONNECTION_ADMIN"):
+            refusal = await node.refusal("update", "sys/leases/revoke", **revocation)
+            assert "needs PROCESS and CONNECTION_ADMIN" in str(refusal)
+            assert made_users(mariadb) == []
+            rows(mariadb, f"GRANT {privilege} ON *.* TO maker@'%'")
+            await node.ask("update", "database/reset/my")
+        await node.ask("update", "sys/leases/revoke", **revocation)
+        with pytest.raises(pymysql.OperationalError):
+            session.query("SELECT sleep(30)")
+
+
+async def test_a_user_is_locked_out_if_the_operators_statements_fail(node, mariadb):
+    await node.ask("update", "database/roles/app", revocation_statements="DROP USERR '{{name}}'")
+    lease = await node.ask("read", "database/creds/app")
+    revocation = {"lease_id": lease.secret.lease_id, "sync": True}
+    assert "Error 1064" in str(await node.refusal("update", "sys/leases/revoke", **revocation))
+    with pytest.raises(pymysql.OperationalError, match="locked"):
+        rows(mariadb, "SELECT 1", lease.data["username"], lease.data["password"])
+    assert len(rows(mariadb, f"SHOW GRANTS FOR '{lease.data['username']}'")) == 1  # USAGE
+    await node.ask("update", "database/roles/app", revocation_statements="")
+    await node.ask("update", "sys/leases/revoke", **revocation)
+
+
+async def test_comments_are_skipped_and_session_state_does_not_leak(node, mariadb):
+    leaky = {"creation_statements": f"# the shop's readers\nUSE app; {CREATE} SET @leak = 1"}
+    leaky["revocation_statements"] = (
+        "SELECT IF(@leak, (SELECT 1 UNION SELECT 2), 0); SET @leak = 1; DROP USER '{{name}}'"
+    )
+    await node.ask("update", "database/roles/leaky", db_name="my", **leaky)
+    await node.ask("update", "database/roles/app", creation_statements=CREATE + "GRANT SELECT ON t TO '{{name}}'")
+    for _ in range(2):
+        await node.ask("read", "database/creds/leaky")
+    assert "No database selected" in str(await node.refusal("read", "database/creds/app"))
+    await node.ask("update", "sys/leases/revoke-prefix/database/creds/leaky", sync=True)
+    assert made_users(mariadb) == []
+
+
+@pytest.mark.parametrize(("host", "options"), [("10.%", ""), ("%", "REQUIRE X509"), ("%", "ACCOUNT LOCK")])
+async def test_a_password_that_cannot_be_verified_is_returned(node, mariadb, host, options):
+    rows(mariadb, f"CREATE USER app@'{host}' IDENTIFIED BY 'first' {options}")
+    statement = f"ALTER USER '{{{{name}}}}'@'{host}' IDENTIFIED BY '{{{{password}}}}'"
+    role = {"db_name": "my", "username": "app", "rotation_period": "1h", "rotation_statements": statement}
+    assert "verification login" in (await node.ask("update", "database/static-roles/static", **role)).warnings[0]
+    assert "verification login" in (await node.ask("update", "database/rotate-role/static")).warnings[0]
+    password = (await node.ask("read", "database/static-creds/static")).data["password"]
+    rows(mariadb, f"RENAME USER app@'{host}' TO reachable@'%'")
+    rows(mariadb, "ALTER USER reachable@'%' REQUIRE NONE ACCOUNT UNLOCK")
+    assert rows(mariadb, "SELECT 1", "reachable", password) == ((1,),)
+    rows(mariadb, "DROP USER reachable@'%'")
+
+
+async def test_a_password_that_was_set_before_a_statement_failed_is_returned(node, mariadb):
+    rows(mariadb, "CREATE USER app@'%' IDENTIFIED BY 'first'")
+    statements = [f"ALTER USER '{{{{name}}}}'@'{host}' IDENTIFIED BY '{{{{password}}}}'" for host in ("%", "10.%")]
+    role = {"db_name": "my", "username": "app", "rotation_period": "1h", "rotation_statements": statements}
+    assert "a rotation statement failed" in (await node.ask("update", "database/static-roles/s", **role)).warnings[0]
+    password = (await node.ask("read", "database/static-creds/s")).data["password"]
+    assert rows(mariadb, "SELECT 1", "app", password) == ((1,),)
+    rows(mariadb, "DROP USER app@'%'")
+
+
+@pytest.mark.parametrize("kind", ["legacy", "rds", "aurora"])
+async def test_legacy_plugins_generate_names_of_16_characters(node, kind):
+    await node.ask("update", "database/config/my", plugin_name=f"mysql-{kind}-database-plugin")
+    await node.ask("update", "database/roles/long-name", db_name="my", creation_statements=CREATE)
+    lease = await node.ask("read", "database/creds/long-name")
+    assert re.fullmatch(r"v-long-\w{9}", lease.data["username"])
+    await node.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)

@@ -186,3 +186,37 @@ async def test_a_password_that_was_read_changes_in_time_whatever_the_period_is_t
     owned.time += 3601
     await owned.core.parts.expiration.sweep()
     assert (await owned.ask("read", "database/root-creds/pg")).data != shown
+
+
+async def test_a_root_password_that_cannot_be_verified_is_stored_beside_the_old_one(owned, ask):
+    await owned.ask("update", "database/config/pg", verify_connection=False)
+    lease = await owned.ask("read", "database/creds/readonly")  # opens the session
+    ask("ALTER ROLE root_of_pg NOLOGIN")
+    for _ in range(3):
+        assert "both stored" in str(await owned.refusal("update", "database/rotate-root/pg"))
+    ask("ALTER ROLE root_of_pg LOGIN")
+    await owned.ask("update", "database/reset/pg")
+    await owned.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+    await owned.ask("update", "database/rotate-root/pg")
+    assert ask("SELECT 1", *(await owned.ask("read", "database/root-creds/pg")).data.values()) == [(1,)]
+
+
+async def test_automated_rotation_can_be_suspended(owned, ask):
+    await owned.ask("update", "database/config/pg", rotation_period="1h", disable_automated_rotation=True)
+    data = (await owned.ask("read", "database/config/pg")).data
+    names = ("rotation_period", "rotation_schedule", "rotation_window", "rotation_policy", "disable_automated_rotation")
+    assert [data[name] for name in names] == [3600, "", 0, "", True]
+    owned.time += 3601
+    await owned.core.parts.expiration.sweep()
+    assert ask("SELECT 1", "root_of_pg", "first") == [(1,)]
+    await owned.ask("update", "database/config/pg", disable_automated_rotation=False)
+    owned.time += 3601
+    await owned.core.parts.expiration.sweep()
+    with pytest.raises(psycopg2.OperationalError):
+        ask("SELECT 1", "root_of_pg", "first")
+
+
+@pytest.mark.parametrize(("field", "empty", "value"), [("auth_type", "", "gcp_iam"), ("self_managed", False, True)])
+async def test_unsupported_ways_to_log_in_are_rejected_by_name(owned, field, empty, value):
+    assert await owned.ask("update", "database/config/pg", **{field: empty}) is None
+    assert f'"{field}"' in str(await owned.refusal("update", "database/config/pg", **{field: value}))

@@ -1,4 +1,5 @@
 import asyncio
+from contextlib import closing
 
 import msgspec
 import psycopg2
@@ -7,9 +8,10 @@ from structlog.testing import capture_logs
 from support.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE, static_roles
+from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.records import STATIC, StaticRole
 from strongroom_node.engines.database.rotating import Rotation
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.errors import BadRequest, NotFound, SystemAway
 from strongroom_node.sdk.rotation import Account, Passwords
 
 from .conftest import ROUNDS, connect
@@ -249,13 +251,83 @@ async def test_a_role_that_is_written_often_has_its_password_changed_in_time(nod
     assert await given(node) != first
 
 
-async def test_a_first_password_that_lets_nobody_in_is_kept(node, ask, user):
-    """The one before is unknown, so nobody could bring it back."""
-    ask("ALTER ROLE app VALID UNTIL '2000-01-01'")
-    wishes = {"db_name": "pg", "username": user, "rotation_period": "1h"}
-    assert "the password was changed" in str(await node.refusal("update", "database/static-roles/app", **wishes))
-    assert "not set yet" in str(await node.refusal("read", "database/static-creds/app"))
-    ask("ALTER ROLE app VALID UNTIL 'infinity'")
-    node.time += 61
-    await node.core.parts.expiration.sweep()
+ROLE = {"db_name": "pg", "username": "app", "rotation_period": "1h"}
+
+
+@pytest.mark.parametrize("restriction", ["VALID UNTIL '2000-01-01'", "NOLOGIN"])
+async def test_a_password_that_cannot_be_verified_is_returned(node, ask, user, restriction):
+    ask(f"ALTER ROLE app {restriction}")
+    assert "verification login" in (await node.ask("update", "database/static-roles/app", **ROLE)).warnings[0]
+    assert "verification login" in (await node.ask("update", "database/rotate-role/app")).warnings[0]
+    ask("ALTER ROLE app LOGIN VALID UNTIL 'infinity'")
     assert ask("SELECT 1", *await given(node)) == [(1,)]
+
+
+async def test_a_user_at_its_connection_limit_is_verified(node, ask, user, postgres):
+    with closing(psycopg2.connect(f"postgresql://app:first@{postgres.address}/app")):
+        ask("ALTER ROLE app CONNECTION LIMIT 1")
+        assert await node.ask("update", "database/static-roles/app", **ROLE) is None
+        assert await node.ask("update", "database/rotate-role/app") is None
+    ask("ALTER ROLE app CONNECTION LIMIT -1")
+    assert ask("SELECT 1", *await given(node)) == [(1,)]
+
+
+@pytest.mark.parametrize("error", [TimeoutError(), SystemAway("too many clients")], ids=["timeout", "full"])
+async def test_a_failed_verification_does_not_affect_other_roles(node, ask, user, monkeypatch, error):
+    await node.ask("update", "database/static-roles/app", **ROLE)
+
+    async def fail(*_arguments):
+        raise error
+
+    monkeypatch.setattr(Database, "connect", fail)
+    assert "verification login" in (await node.ask("update", "database/rotate-role/app")).warnings[0]
+    assert ask("SELECT 1", *await given(node)) == [(1,)]
+    lease = await node.ask("read", "database/creds/readonly")
+    await node.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+
+
+async def test_the_old_password_stays_if_the_statements_do_not_change_it(node, ask, user):
+    await node.ask("update", "database/static-roles/app", **ROLE)
+    first = await given(node)
+    response = await node.ask("update", "database/static-roles/app", rotation_statements="SELECT '{{name}}'")
+    assert "has no {{password}}" in response.warnings[0]
+    for _ in range(3):
+        assert "only the old password logs in" in str(await node.refusal("update", "database/rotate-role/app"))
+    assert await given(node) == first
+    assert ask("SELECT 1", *first) == [(1,)]
+
+
+async def test_a_password_that_may_be_set_is_never_discarded(node, ask, user, monkeypatch):
+    await node.ask("update", "database/static-roles/app", **ROLE)
+    ask("ALTER ROLE app NOLOGIN")
+    partial = "ALTER ROLE app PASSWORD '{{password}}'; COMMIT; SELECT 1/0"
+    for statements in (partial, "SELECT 1/0", "SELECT 1/0"):
+        await node.ask("update", "database/static-roles/app", rotation_statements=statements)
+        assert "both stored" in str(await node.refusal("update", "database/rotate-role/app"))
+    ask("ALTER ROLE app LOGIN")
+    monkeypatch.setattr(static_roles, "WAIT_SECONDS", 0)
+    pending = (await node.ask("read", "database/static-creds/app")).data["next_password"]
+    assert ask("SELECT 1", user, pending) == [(1,)]
+    await node.ask("update", "database/rotate-role/app")
+    assert await given(node) == (user, pending)
+
+
+async def test_a_resumed_rotation_sets_the_password_although_any_would_log_in(node, ask, user, monkeypatch):
+    async def stop(*_arguments):
+        raise SystemAway("stopped")
+
+    async def trust(*_arguments):
+        return ""
+
+    with monkeypatch.context() as patched:
+        patched.setattr(Rotation, "set_password", stop)
+        await node.refusal("update", "database/static-roles/app", **ROLE)
+    monkeypatch.setattr(Database, "try_login", trust)
+    await node.ask("update", "database/rotate-role/app")
+    assert ask("SELECT 1", *await given(node)) == [(1,)]
+
+
+async def test_a_connection_can_skip_the_import_rotation_of_its_roles(node, user):
+    await node.ask("update", "database/config/pg", skip_static_role_import_rotation=True)
+    await node.ask("update", "database/static-roles/app", password="first", **ROLE)
+    assert await given(node) == (user, "first")

@@ -256,10 +256,13 @@ class MySQLSession:
         return {str(name): "" for (name,) in rows}
 
     async def memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
-        """Pairs of these users and the roles that they are members of; none where that may not be read, as in MySQL."""
+        """Return pairs of these users and their roles, or none if the connection's user may not read them."""
         names = ", ".join(_text(name) for name in usernames)
+        user, role, table = (
+            ("user", "role", "roles_mapping") if self._is_mariadb else ("to_user", "from_user", "role_edges")
+        )
         try:
-            rows = await self._query(f"SELECT user, role FROM mysql.roles_mapping WHERE user IN ({names})")  # noqa: S608
+            rows = await self._query(f"SELECT {user}, {role} FROM mysql.{table} WHERE {user} IN ({names})")  # noqa: S608
         except Error:
             rows = ()
         await self._rest()
