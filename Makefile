@@ -98,6 +98,18 @@ dev: $(RUNS) ## One unsealed dev server on 127.0.0.1:8200 (in memory, root token
 test: $(READY) ## Unit, property and client tests, some eight minutes on two cores
 	@$(BIN)/pytest -n 2 --dist worksteal -m "not slow" -rs $(ARGS) $(TESTS)
 
+# What depends on the interpreter's build: system calls, TLS, processes, the event loop; and one cluster of real nodes.
+CORE_TESTS := tests/storage tests/cluster/raft/test_store.py tests/node/core/ceremonies tests/node/http/test_tls.py \
+  tests/node/sdk/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py
+CONDA_VENV := $(VENV)/python-3.14
+
+.PHONY: test-conda
+test-conda: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on conda-forge's Python 3.14 (needs micromamba)
+	@python=$$(PYTHONPATH=tests $(BIN)/python -c 'from support.conda import *; print(find_program("python-3.14", "python"))'); \
+	  $(MAKE) install VENV=$(CONDA_VENV) PYTHON="$$python"
+	@$(CONDA_VENV)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS)
+	@trap '$(MAKE) stop-demo' EXIT; $(CONDA_VENV)/bin/python demo/demo.py
+
 .PHONY: try-install
 try-install: $(READY) ## Install a built package and a repository's address elsewhere, and do what the README says
 	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py
