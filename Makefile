@@ -118,6 +118,17 @@ try-install: $(READY) ## Install a built package and a repository's address else
 conformance: $(READY) ## Replay the recorded answers (needs ../shared/conformance, or SHARED=folder)
 	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py
 
+.PHONY: interop
+interop: $(READY) ## Test against real programs from conda-forge: Terraform, Vault, Kubernetes, databases (needs micromamba)
+	@$(BIN)/pytest -n 2 --dist worksteal -m interop -rs $(ARGS) tests/interop
+
+# At most six minutes on two idle cores.
+INTEROP_CI := tests/interop/terraform
+
+.PHONY: interop-ci
+interop-ci: $(READY) ## The part of `make interop` that CI runs
+	@$(BIN)/pytest -n 2 --dist worksteal -m "interop and not reference" -rs $(ARGS) $(INTEROP_CI)
+
 ACME := .cache/acme-clients
 
 .PHONY: acme-clients

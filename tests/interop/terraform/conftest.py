@@ -1,0 +1,198 @@
+"""The servers that Terraform configures, and the loopback services that its configurations name.
+
+A configuration that declares `variable "aws"` receives the value of the fixture `aws_variable`.
+"""
+
+import socket
+import time
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+
+import psycopg2
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from support import fake_rabbitmq, moto, openid
+from support import slapd as directory
+from support.certificates import Authority, subject
+from support.cluster import PATIENT, SHAMIR, Cluster, Node, running_cluster
+from support.conda import find_program
+from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE
+from support.fake_github import running_github
+from support.mariadb import running_mariadb
+from support.postgres import running_postgres
+from support.terraform import Terraform
+
+
+@dataclass(frozen=True)
+class Target:
+    """The node of a cluster that Terraform talks to."""
+
+    name: str
+    cluster: Cluster
+    node: Node
+
+    @property
+    def environment(self):
+        """The provider's settings. A retry would hide a 5xx response."""
+        return {"VAULT_ADDR": self.node.address, "VAULT_TOKEN": self.cluster.token, "VAULT_MAX_RETRIES": "0"}
+
+    def list_objects(self):
+        """Return the paths of the mounts, audit devices and named objects that `destroy` has to remove."""
+        paths = set()
+        for table in ("sys/mounts", "sys/auth", "sys/audit"):
+            paths |= {f"{table}/{name}" for name in self.cluster.root(self.node, "GET", table).data}
+        for folder in ("sys/policies/acl", "sys/quotas/rate-limit", "identity/group/name", "identity/oidc/role"):
+            response = self.node.ask("LIST", folder, token=self.cluster.token)
+            assert response.status in {200, 404}, response
+            paths |= {f"{folder}/{name}" for name in (response.data["keys"] if response.status == 200 else ())}
+        return paths
+
+
+@pytest.fixture(scope="session")
+def offline_environment():
+    """An environment in which HTTP clients reach only loopback: their proxy is a port that accepts no connection."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        proxy = f"http://127.0.0.1:{reserved.getsockname()[1]}"
+        proxies = {"HTTP_PROXY": proxy, "HTTPS_PROXY": proxy, "NO_PROXY": "127.0.0.1"}
+        lower_case = {name.lower(): value for name, value in proxies.items()}
+        yield {**proxies, **lower_case, "AWS_EC2_METADATA_DISABLED": "true", "CHECKPOINT_DISABLE": "1"}
+
+
+@pytest.fixture(scope="session")
+def output_directory(tmp_path_factory):
+    """The directory in which servers may write audit logs and snapshots."""
+    return tmp_path_factory.mktemp("output")
+
+
+@pytest.fixture(scope="session")
+def strongroom_target(tmp_path_factory, offline_environment, output_directory):
+    """A standby of three nodes, so that each read that follows a write goes to another node than the write."""
+    extra = f'audit_file_dirs = ["{output_directory}"]\nsnapshot_dirs = ["{output_directory}"]\n'
+    environment = {**offline_environment, **PATIENT}
+    with running_cluster(tmp_path_factory.mktemp("strongroom"), extra=extra, environment=environment) as cluster:
+        yield Target("strongroom", cluster, cluster.standbys()[0])
+
+
+@pytest.fixture(scope="session")
+def vault_target(tmp_path_factory, offline_environment):
+    folder, binary = tmp_path_factory.mktemp("vault"), find_program("vault", "vault")
+    with running_cluster(folder, 1, SHAMIR, binary=binary, environment=offline_environment) as cluster:
+        yield Target("vault", cluster, cluster.leader())
+
+
+@pytest.fixture(params=["strongroom", pytest.param("vault", marks=pytest.mark.reference)])
+def target(request):
+    """Each server in turn. A test that fails against Vault is wrong."""
+    return request.getfixturevalue(f"{request.param}_target")
+
+
+@pytest.fixture(scope="session")
+def initialized_terraform(tmp_path_factory, offline_environment):
+    """A directory with only `common.tf`, after `terraform init`."""
+    folder = tmp_path_factory.mktemp("terraform")
+    (folder / "common.tf").write_text(Path(__file__).with_name("common.tf").read_text())
+    return Terraform.initialize(folder, offline_environment)
+
+
+@pytest.fixture
+def output_directory_variable(output_directory):
+    return str(output_directory)
+
+
+@pytest.fixture(scope="session")
+def pem_variable():
+    """Two CAs, a client certificate, a CSR and public keys."""
+    ca, other_ca = (Authority(name, now=time.time(), days=90, extensions=[_CA_USAGE]) for name in ("Shop", "Other"))
+    client, key = ca.issue("client"), ec.generate_private_key(ec.SECP256R1())
+    csr = x509.CertificateSigningRequestBuilder().subject_name(subject("csr.shop.test")).sign(key, hashes.SHA256())
+    rsa_ca = Authority("AWS", now=time.time(), key=rsa.generate_private_key(65537, 2048))
+    pem, public = serialization.Encoding.PEM, serialization.PublicFormat
+    ssh_key = ed25519.Ed25519PrivateKey.generate().public_key()
+    return {
+        "ca": ca.pem,
+        "ca_key": ca.key_pem,
+        "other_ca": other_ca.pem,
+        "other_ca_key": other_ca.key_pem,
+        "rsa_ca": rsa_ca.pem,
+        "client": client.pem,
+        "client_key": client.key_pem,
+        "csr": csr.public_bytes(pem).decode(),
+        "public_key": key.public_key().public_bytes(pem, public.SubjectPublicKeyInfo).decode(),
+        "ssh_public_key": ssh_key.public_bytes(serialization.Encoding.OpenSSH, public.OpenSSH).decode(),
+    }
+
+
+_CA_USAGE = (x509.KeyUsage(True, False, False, False, False, True, True, False, False), True)  # signatures, CA, CRL
+
+
+@pytest.fixture
+def aws_variable():
+    """Moto's endpoint, the keys of an administrator, and a login request that the user `app` signed."""
+    with moto.running_moto() as aws:
+        admin, app = aws.make_administrator("admin"), aws.make_user("app")
+        aws.make_user("static")
+        aws.make_session("deploy", "setup")
+        login = moto.proof(app, f"{aws.address}/", X_Vault_AWS_IAM_Server_ID="vault.shop.test")
+        yield {
+            "endpoint": aws.address,
+            "account": moto.ACCOUNT,
+            "access_key": admin.access_key,
+            "secret_key": admin.secret_key,
+            **login,
+        }
+
+
+@pytest.fixture
+def postgresql_variable():
+    """A PostgreSQL with the login roles `app` and `report`, for static roles."""
+    with running_postgres() as server:
+        with closing(psycopg2.connect(server.url)) as connection, connection, connection.cursor() as cursor:
+            cursor.execute("CREATE ROLE app LOGIN; CREATE ROLE report LOGIN")
+        yield {"address": server.address, "database": DATABASE, "username": ADMIN, "password": ADMIN_PASSWORD}
+
+
+@pytest.fixture
+def mysql_variable():
+    with running_mariadb() as server:
+        yield {"address": server.address, "database": DATABASE, "username": ADMIN, "password": ADMIN_PASSWORD}
+
+
+@pytest.fixture
+def ldap_variable(slapd):
+    return {
+        "url": slapd.url,
+        "ca": slapd.authority,
+        "binddn": directory.ADMIN,
+        "bindpass": directory.ADMIN_PASSWORD,
+        "userdn": directory.PEOPLE,
+        "groupdn": directory.GROUPS,
+    }
+
+
+@pytest.fixture
+def rabbitmq_variable():
+    with fake_rabbitmq.running_rabbitmq() as broker:
+        yield broker.connection
+
+
+@pytest.fixture
+def github_variable():
+    with running_github() as github:
+        yield {"url": f"{github.address}/"}
+
+
+@pytest.fixture
+def openid_variable():
+    with openid.running_provider() as provider:
+        credentials = {"client_id": openid.CLIENT_ID, "client_secret": openid.CLIENT_SECRET}
+        yield {"url": provider.address, "ca": provider.certificate, **credentials}
+
+
+@pytest.fixture
+def unused_address_variable(offline_environment):
+    """A loopback address that accepts no connection, for services that only a login would contact."""
+    return offline_environment["HTTP_PROXY"].removeprefix("http://")
