@@ -3,6 +3,7 @@
 from typing import Any, Final
 
 import msgspec
+import structlog
 
 from strongroom_node.engines.pki import keypair, records
 from strongroom_node.engines.pki.certificate import Certificate, parse_certificate
@@ -49,6 +50,12 @@ _SAME_NUMBER: Final = (
 _NO_LIST: Final = (
     "The certificate is revoked, and OCSP says so, but no issuer of its authority may sign a revocation list."
 )
+
+_log = structlog.get_logger("pki")
+
+
+class IssuerMissing(BadRequest):
+    """No issuer of the mount signed the certificate."""
 
 
 async def revoke(engine: PKIEngine, request: Request) -> Response | None:
@@ -115,13 +122,13 @@ def find_stored(engine: PKIEngine, serial: int) -> tuple[Certificate, str] | Non
 
 
 async def _find_signing_issuer(engine: PKIEngine, certificate: Certificate) -> str:
-    """Return the id of the issuer that signed a certificate. Raises BadRequest if the mount has none."""
+    """Return the id of the issuer that signed a certificate. Raises IssuerMissing if the mount has none."""
     issuers = {name: engine.issuer(name).certificate for name in engine.issuers().names}
     # In a thread, because all issuers of a mount may have the same subject.
     signers = (name for name, issuer in issuers.items() if certificate.is_signed_by(issuer))
     if name := await engine.system.run_blocking(next, signers, ""):
         return str(name)
-    raise BadRequest(
+    raise IssuerMissing(
         "unable to verify signature on presented cert from any present issuer in this mount; certificates from "
         "previous CAs will need to have their issuing CA and key re-imported if revocation is necessary"
     )
@@ -218,11 +225,17 @@ def _note_above(tx: Transaction, issuer: OpenIssuer, now: int) -> tuple[str, lis
 
 
 async def revoke_lease(engine: PKIEngine, request: Request) -> Response | None:
-    """A lease has ended before its certificate: revoke that."""
+    """Revoke the certificate of a lease, unless it has expired or its CA was deleted."""
     serial = read_serial(str(request.secret_data.get("serial_number", "")))
-    found = None if serial is None else find_stored(engine, serial)
-    if found is not None and int(found[0].not_valid_after_utc.timestamp()) > engine.now():
-        await revoke_certificate(engine, *found)
+    stored = None if serial is None else find_stored(engine, serial)
+    if stored is None or int(stored[0].not_valid_after_utc.timestamp()) <= engine.now():
+        return None
+    try:
+        await revoke_certificate(engine, *stored)
+    except IssuerMissing:
+        # No CRL can list the certificate, and a lease that cannot be revoked would block the unmount.
+        serial_number = serial_text(stored[0].serial_number)
+        _log.warning("leased certificate not revoked, its issuer was deleted", serial_number=serial_number)
     return None
 
 

@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
+from structlog.testing import capture_logs
 from support.mounted import MadeHere
 from support.pki import HIERARCHIES
 
@@ -183,6 +184,18 @@ async def test_a_lease_that_ends_first_revokes(authority, issue):
     authority.clock.advance(DAY + 1)
     await secret.revoke(authority.engine, Request(Operation.REVOKE, "", secret_data=later.secret.internal))
     assert await revoked(authority) == {number(response.data)}, "it had ended by itself"
+
+
+async def test_the_lease_of_a_deleted_ca_can_be_revoked(authority, issue):
+    """`terraform destroy` deletes the CA first, and the unmount then revokes the leases."""
+    await issue()
+    await authority.request("patch", "roles/r", {"generate_lease": True})
+    response = await authority.request("update", "issue/r", {"common_name": "a.test"})
+    await authority.request("delete", "root")
+    (secret,) = authority.kind.secrets
+    with capture_logs() as logs:
+        await secret.revoke(authority.engine, Request(Operation.REVOKE, "", secret_data=response.secret.internal))
+    assert [line["serial_number"] for line in logs] == [response.data["serial_number"]]
 
 
 async def test_a_certificate_is_stored_with_its_lease_or_not_at_all(authority, issue, monkeypatch):
