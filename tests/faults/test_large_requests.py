@@ -3,11 +3,17 @@
 import http.client
 import json
 import threading
+import time
 from pathlib import Path
 from typing import Self
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from support.certificates import Authority
 from support.cluster import PATIENT, running_cluster
+
+from strongroom_node.engines import registry as engine_registry
 
 MEBI = 1 << 20
 STRANGERS = (
@@ -79,3 +85,68 @@ def test_no_request_costs_the_active_node_its_office(tmp_path: Path) -> None:
         told = leader.ask("GET", "sys/leader").body
         assert (told["is_self"], told["active_time"]) == (True, since)
         assert len(leader.ask("GET", "sys/policies/acl/large", token=cluster.token).data["policy"]) == len(POLICY)
+
+
+def list_largest_requests():
+    """Yield the path and body of each engine's most expensive requests that are within the limits."""
+    root = Authority(now=time.time())
+    leaf = root.issue(key=rsa.generate_private_key(65537, 4096))
+    names = [f"host-{number}.team-989.example.com" for number in range(99)]
+    globs = [f"*.team-{number}.example.*" for number in range(990)]
+    yield "pki/config/ca", {"pem_bundle": root.pem + root.key_pem}
+    yield "pki/roles/globs", {"allowed_domains": globs, "allow_glob_domains": True, "key_type": "ec", "ttl": "1h"}
+    yield "pki/issue/globs", {"common_name": names[0], "alt_names": ",".join(names)}
+    yield "pki/revoke-with-key", {"certificate": leaf.pem, "private_key": leaf.key_pem}
+    yield "pki/keys/import", {"pem_bundle": leaf.key_pem}
+    for _ in range(3):
+        yield (
+            "pki/issuers/import/bundle",
+            {"pem_bundle": "".join(Authority("Child", root, time.time()).pem for _ in range(64))},
+        )
+
+    yield "ssh/config/ca", {"private_key": leaf.key_pem, "public_key": format_ssh_key(leaf.key)}
+    yield "ssh/roles/all", {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*"}
+    principals = ",".join(f"user-{number}" for number in range(256))
+    yield "ssh/sign/all", {"public_key": format_ssh_key(leaf.key), "valid_principals": principals}
+
+    yield "transit/encrypt/large", {"plaintext": "eHh4" * (7 * MEBI)}
+    yield "transit/encrypt/large", {"batch_input": [{"plaintext": "eHh4"}] * 10_000}
+    yield "transit/hmac/large", {"input": "eHh4" * (7 * MEBI)}
+
+    secret = {f"key-{number}": "x" * 80 for number in range(9_999)}
+    yield "kv/data/large", {"data": secret}
+    yield "cubbyhole/large", secret
+    yield "totp/keys/large", {"generate": True, "issuer": "x" * 128, "account_name": "x" * 256, "qr_size": 1000}
+
+    vhosts = {f"vhost-{number}": {"configure": ".*", "write": ".*", "read": ".*"} for number in range(3_800)}
+    yield "rabbitmq/roles/large", {"vhosts": json.dumps(vhosts)}
+    statements = [{"Effect": "Allow", "Action": "s3:*", "Resource": f"r{number}"} for number in range(2_000)]
+    yield "aws/roles/large", {"credential_type": "iam_user", "policy_document": json.dumps({"Statement": statements})}
+    grants = [f'GRANT SELECT ON table_{number} TO "{{{{name}}}}";' for number in range(999)]
+    connection = {"plugin_name": "postgresql-database-plugin", "verify_connection": False, "allowed_roles": "*"}
+    yield "database/config/shop", {**connection, "connection_url": "postgresql://user:pw@127.0.0.1:1/shop"}
+    yield "database/roles/large", {"db_name": "shop", "creation_statements": ['CREATE ROLE "{{name}}";', *grants]}
+
+    yield "identity/group", {"name": "large", "policies": [f"policy-{number}" for number in range(1_000)]}
+    yield "sys/policies/acl/large", {"policy": POLICY}
+
+
+def format_ssh_key(key):
+    return key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_the_largest_requests_of_each_engine_keep_the_leader_at_the_default_election_timeout(tmp_path: Path) -> None:
+    requests = list(list_largest_requests())
+    engines = engine_registry.BUILTIN.keys()
+    assert engines <= {path.partition("/")[0] for path, _ in requests}
+    with running_cluster(tmp_path) as cluster:
+        leader = cluster.leader()
+        for name in engines - {"cubbyhole"}:
+            cluster.root(leader, "POST", f"sys/mounts/{name}", {"type": "kv-v2" if name == "kv" else name})
+        since = leader.ask("GET", "sys/leader").body["active_time"]
+        for path, data in requests:
+            cluster.root(leader, "POST", path, data, seconds=60)
+            status = leader.ask("GET", "sys/leader").body
+            assert (status["is_self"], status["active_time"]) == (True, since), path
