@@ -49,10 +49,11 @@ def _apply_request(before: Role | None, request: Request) -> Role:
     is_patch = request.operation is Operation.PATCH
     if is_patch and before is None:
         raise BadRequest(f"unable to fetch role entry to patch: {request.fields['name']}")
-    role = before if is_patch and before is not None else Role(signature_bits=0)
+    role = before if is_patch and before is not None else Role()
     changes: dict[str, Any] = {name: int(request.fields[name]) for name in _DURATIONS if request.has(name)}
     if request.has("key_type"):
-        changes |= {name: request.get(name, 0) for name in ("key_bits", "signature_bits")}
+        changes["key_bits"] = request.get("key_bits", 0)
+        changes["signature_bits"] = request.get("signature_bits", wanted_hash_bits(request.fields["key_type"], 0))
     else:
         changes["key_bits"] = request.get("key_bits", role.unused_key_bits or role.key_bits)
     if request.has("not_before_bound") and not request.has("allow_backdating"):

@@ -155,6 +155,16 @@ async def test_serial_number_source(issue):
         await issue({"serial_number_source": "csr"})
 
 
+async def test_signature_bits_of_a_role_default_by_key_type(authority):
+    for fields, expected in (
+        ({}, 256),
+        ({"key_type": "rsa"}, 256),
+        ({"key_type": "ec"}, 0),
+        ({"signature_bits": 0}, 0),
+    ):
+        assert (await authority.body("update", "roles/r", fields))["signature_bits"] == expected
+
+
 @pytest.mark.parametrize("key_type", ["any", "ed25519"])
 async def test_a_role_returns_key_and_signature_bits_as_written(authority, key_type):
     written = {"key_type": key_type, "key_bits": 2048, "signature_bits": 384}
