@@ -35,7 +35,8 @@ def test_files_and_standard_input(tmp_path: Path) -> None:
         ("-", b"path", "invalid character 'p' looking for beginning of value"),
         ("-", b"[" * 100_000, "invalid character '['"),
         ("-", b"[1]", "the JSON is not an object"),
-        ("-", b'{"a": 1,\n "b": 2,}', "line 2, column 9: Expecting property name enclosed in double quotes"),
+        ("-", b'{"a": 1,\n "b": 2,}', "line 2, column "),  # Python 3.13 changed the column and the wording
+        ("-", b'{"a": 1,\n "b": 2, c}', "line 2, column 10: Expecting property name enclosed in double quotes"),
         ("-", b'{"a": NaN}', "NaN is no number in JSON"),
         ("a=@/nonexistent", b"", "error reading file: open /nonexistent: no such file or directory"),
     ],
