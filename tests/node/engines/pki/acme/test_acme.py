@@ -12,10 +12,11 @@ import msgspec
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.hashes import SHA1, SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from joserfc.jwk import ECKey
 from support.acme import Client, alpn_context, b64, jws, make_csr, running_names, running_web
+from support.lax_der import CSR_VARIANTS, build_lax_csr
 from support.loopback import LoopbackServer
 from support.pki import HIERARCHIES
 
@@ -26,6 +27,7 @@ from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.records import ACCOUNTS, Config
 from strongroom_node.engines.pki.certifying import issuing_by
 from strongroom_node.engines.pki.lifetimes import shown_moment
+from strongroom_node.sdk.certificates import pem_blocks
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.records import Records
 
@@ -202,6 +204,15 @@ async def test_a_csr_has_the_names_of_the_order_and_no_others(client):
     ):
         status, problem, _ = await client.post(order["finalize"], {"csr": csr})
         assert (status, problem["type"]) == (400, "urn:ietf:params:acme:error:badCSR"), problem
+
+
+async def test_a_csr_may_use_sha1_but_no_unproved_type_of_san(client):
+    _, order, _ = await client.order("a.example.com")
+    await prove(client, order)
+    sha1 = {"algorithm": "06072a8648ce3d0401", "arguments": (ec.ECDSA(SHA1()),)}
+    for variant, expected in ((CSR_VARIANTS["ediPartyName"], 400), (sha1, 200)):
+        csr = b64(pem_blocks(build_lax_csr(**variant))[0].der)
+        assert (await client.post(order["finalize"], {"csr": csr}))[0] == expected
 
 
 async def test_a_key_that_the_role_forbids_is_a_bad_csr(acme):
