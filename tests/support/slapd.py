@@ -63,7 +63,9 @@ def tree() -> str:
     more, service = f"ou=more,{BASE}", f"ou=svc,{BASE}"
     parts += [_person(name, PEOPLE, uid=".uid", more=f"mail: {name}@example.org\n") for name in ("ann", "bob", "eve")]
     parts += [_person(name, service) for name in ("svc1", "svc2", "svc3", "lib1", "lib2", "twin")]
-    parts += [_person(name, more) for name in ("twin", "star*", "back\\slash", "Zoë (x)", "straße", "οδος")]
+    parts += [
+        _person(name, more) for name in ("twin", "star*", "back\\slash", "Zoë (x)", "straße", "οδος", "weiß", "weiss")
+    ]
     for name, members in {"dev": ("ann", "bob"), "ops": ("ann",)}.items():
         lines = "".join(f"member: cn={member},{PEOPLE}\n" for member in members)
         parts.append(GROUP.format(name, GROUPS, name, lines))

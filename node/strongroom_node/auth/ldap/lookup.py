@@ -37,7 +37,7 @@ class Person:
     """Somebody whose password was right: the name that nobody else has in the directory, and their groups.
 
     `former_names` are what identity may have called them before, when another might have had that name too.
-    `spellings` are the equivalents of the typed name, if the directory did not show which one the user has.
+    `spellings` are the equivalents of the typed name, if the directory folds them and did not show the user's own.
     """
 
     name: str
@@ -83,11 +83,22 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     if found is None or _is_spelled_otherwise(username, found.texts(settings.userattr)):
         return None
     name, former_names = await _names(connection, settings, found, username)
+    is_spelling_known = bool(found.texts(settings.userattr)) or settings.case_sensitive_names
+    spellings = () if is_spelling_known else await _list_folded_spellings(connection, settings, username)
     if settings.anonymous_group_search:
         await connection.bind_anonymously()
-    is_spelling_known = bool(found.texts(settings.userattr)) or settings.case_sensitive_names
-    spellings = () if is_spelling_known else list_equivalent_spellings(username)
     return Person(name, await _groups(connection, settings, found.dn, username), former_names, spellings)
+
+
+async def _list_folded_spellings(connection: Connection, settings: Settings, username: str) -> tuple[str, ...]:
+    """Return the equivalent spellings of a name if the directory finds the same entry under another one.
+
+    Active Directory treats `weiß` and `weiss` as one user. In OpenLDAP they are two, who must not share policies.
+    """
+    spellings = list_equivalent_spellings(username)
+    other = await _find(connection, settings, spellings[1]) if len(spellings) > 1 else None
+    own = None if other is None else await _find(connection, settings, username)
+    return spellings if other is not None and own is not None and own.dn == other.dn else ()
 
 
 def _is_spelled_otherwise(username: str, names: list[str]) -> bool:

@@ -9,6 +9,7 @@ from support.slapd import BASE, PEOPLE
 from strongroom_node.auth.ldap import ENGINE
 from strongroom_node.auth.ldap import login as login_module
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
+from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection
 from strongroom_node.sdk.ldap.filters import escape
 from strongroom_node.sdk.request import Operation, Request
@@ -212,6 +213,8 @@ async def test_spellings_that_the_directory_folds_share_one_entity(slapd, monkey
     monkeypatch.setattr(
         Connection, "bind", lambda self, dn, password: bind(self, dn.replace(escape(other), escape(name)), password)
     )
+    fill = filters.fill
+    monkeypatch.setattr(filters, "fill", lambda *arguments: fill(*arguments).replace(escape(other), escape(name)))
     async with running_node() as node:
         for mount in ("new", "existing"):
             await node.ask("update", f"sys/auth/{mount}", type="ldap")
@@ -229,3 +232,16 @@ async def test_spellings_that_the_directory_folds_share_one_entity(slapd, monkey
 
         assert await log_in("new", name) == await log_in("new", other)
         assert await log_in("existing", other) == await log_in("existing", name) == entity
+
+
+async def test_users_that_the_directory_tells_apart_share_neither_entity_nor_policies(slapd):
+    async with running_node() as node:
+        await node.ask("update", "sys/auth/ldap", type="ldap")
+        await node.ask("update", "auth/ldap/config", url=slapd.url, userdn=f"ou=more,{BASE}", username_as_alias=True)
+        await node.ask("update", "auth/ldap/users/weiß", policies="admin")
+        admin, other = [
+            (await node.ask("update", f"auth/ldap/login/{name}", "", password=f"{name}-pw")).auth
+            for name in ("weiß", "weiss")
+        ]
+        assert ("admin" in admin.policies, "admin" in other.policies) == (True, False)
+        assert admin.entity_id != other.entity_id
