@@ -11,7 +11,7 @@ import pybase64
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
-from cryptography.hazmat.primitives.serialization import Encoding, load_pem_public_key
+from cryptography.hazmat.primitives.serialization import Encoding, load_der_public_key
 
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.keys import check_key_algorithm, load_subject_key
@@ -28,7 +28,8 @@ UNREADABLE: Final = (
 )
 """The exceptions of the library for invalid or unknown keys and certificates; half of them are no ValueError."""
 
-_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----\s([^-]*)-----END \1-----")
+_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----")
+_PUBLIC_KEY_BEGIN: Final = re.compile(r"-----BEGIN (?:RSA )?PUBLIC KEY-----")
 _LONE_CR: Final = re.compile(rb"\r(?![\r\n])")
 
 
@@ -82,9 +83,17 @@ def check_pem_keys(text: str) -> None:
 
 
 def load_public_key(text: str) -> PublicKeyTypes:
-    """Load an untrusted public key in PEM. Raises UNREADABLE."""
-    check_pem_keys(text)
-    return load_pem_public_key(text.encode("ascii", "replace"))
+    """Load the first public key of untrusted PEM. Raises UNREADABLE.
+
+    Header lines and other blocks are skipped, because stored configurations may have them.
+    """
+    begin = _PUBLIC_KEY_BEGIN.search(text)
+    body, end, _ = text[begin.end() :].partition("-----END ") if begin else ("", "", "")
+    if not end:
+        raise ValueError("no public key in PEM")
+    der = decode_base64("".join(word for line in body.splitlines() if ":" not in line for word in line.split()))
+    check_key_algorithm(der)
+    return load_der_public_key(der)
 
 
 def read_public_key(text: str) -> PublicKeyTypes:

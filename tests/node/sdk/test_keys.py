@@ -4,10 +4,12 @@ import ssl
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support import keys
 from support.certificates import Authority
 
-from strongroom_node.sdk.certificates import load_certificate, load_public_key, pem, read_public_key
+from strongroom_node.sdk.certificates import load_certificate, load_public_key, pem, pem_blocks, read_public_key
 from strongroom_node.sdk.keys import PRIVATE_KEY_BYTES_MAX, load_private_key, load_subject_key, validate_private_key
 
 
@@ -48,3 +50,28 @@ def test_composite_factors_fail_the_signature_and_not_a_primality_test():
     with pytest.raises(ValueError, match="do not belong together"):
         validate_private_key(key)
     validate_private_key(keys.rsa_key())
+
+
+LAX_PEM = {
+    "no line breaks": lambda text: text.replace("\n", ""),
+    "header": lambda text: text.replace("\n", "\nComment: key-1\n\n", 1),
+    "truncated second block": lambda text: f"{text}\n-----BEGIN PUBLIC KEY-----\nMII",
+}
+
+
+@pytest.mark.parametrize("variant", LAX_PEM)
+def test_a_public_key_in_lax_pem_is_loaded_and_checked(variant):
+    key = ec.generate_private_key(ec.SECP256R1()).public_key()
+    text = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    assert read_public_key(LAX_PEM[variant](text)) == key
+    with pytest.raises(ValueError, match="Diffie-Hellman keys are not supported"):
+        load_public_key(LAX_PEM[variant](pem("PUBLIC KEY", keys.DH_PUBLIC)))
+
+
+def test_a_public_key_may_be_in_pkcs1():
+    key = rsa.RSAPublicNumbers(65537, (1 << 2047) + 1).public_key()
+    assert read_public_key(key.public_bytes(Encoding.PEM, PublicFormat.PKCS1).decode()) == key
+
+
+def test_a_pem_block_needs_no_line_breaks():
+    assert pem_blocks(pem("PRIVATE KEY", b"key").replace("\n", "")) == [("PRIVATE KEY", b"key")]
