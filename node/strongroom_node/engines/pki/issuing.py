@@ -21,7 +21,7 @@ from strongroom_node.engines.pki.lifetimes import Refusal, shown_moment
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.revoking import LEASE
 from strongroom_node.engines.pki.together import Steps
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, StringList, Text
 from strongroom_node.sdk.intents import Write
 from strongroom_node.sdk.path import Path, Where
@@ -76,7 +76,7 @@ def _warn_of_overridden_fields(request: Request, role: Role, response: Response)
 
 async def sign_verbatim(engine: PKIEngine, request: Request) -> Response | None:
     """Sign a CSR with its own subject and extensions. A caller with access to this path can get any name."""
-    name = _get_role_name(request)
+    name = await _select_verbatim_role(engine, request)
     role = verbatim_role(request, engine.role(name) if name else Role())
     csr = await load_csr(engine, request.get("csr", ""))
     response = await _issue_certificate(engine, request, role, csr, is_verbatim=True)
@@ -100,10 +100,15 @@ def _list_omitted_extensions(csr: CSR) -> list[str]:
     ]
 
 
-def _get_role_name(request: Request) -> str:
-    """Return the role in the path. Policies control that path segment, so the body cannot stand in for it."""
+async def _select_verbatim_role(engine: PKIEngine, request: Request) -> str:
+    """Return the name of the role, or "". Policies control it through the path, so one in the body needs that path."""
+    name = str(request.get("role", ""))
     is_in_path = request.declaration is not None and request.declaration.pattern.endswith("{role}")
-    return str(request.fields["role"]) if is_in_path else ""
+    if name and not is_in_path:
+        path = f"{request.relative}/{name}"
+        if not await engine.system.is_allowed_at(request, path):
+            raise PermissionDenied(f"permission denied: role in the body needs a policy that allows {path[:300]}")
+    return name
 
 
 def verbatim_role(request: Request, role: Role) -> Role:
@@ -196,7 +201,7 @@ def _build_response_data(
         block = keypair.key_block(key, request.get("private_key_format"))
         public, verbatim = keypair.public_beside(key, block), None
         yield
-    made, store = yield from certify(by, role, allowed, public, (_get_role_name(request), _caller(request)), verbatim)
+    made, store = yield from certify(by, role, allowed, public, (request.get("role", ""), _caller(request)), verbatim)
     yield
     chain = texts_of(by.way, without_roots=request.get("remove_roots_from_chain", False))
     data = certificate_data(made, by.issuer.text, chain, form)
@@ -264,7 +269,7 @@ _VERBATIM: Final[dict[str, Field]] = {
     "use_pss": Bool("Whether an RSA issuer signs with PSS."),
     "basic_constraints_valid_for_non_ca": Bool("Whether the certificate says that it is no authority's."),
 }
-_NO_ROLE: Final[dict[str, Field]] = {"role": Ignored("name the role in the path, as sign-verbatim/<role>")}
+_ROLE_IN_BODY: Final[dict[str, Field]] = {"role": Text("A role, if the caller may also use sign-verbatim/<role>.")}
 _ISSUER: Final[dict[str, Field]] = {"issuer_ref": Text("The issuer that signs: `default`, its id or its name.")}
 
 
@@ -294,7 +299,7 @@ def _paths() -> Iterator[Path]:
             writes=_writes,
             help="Sign a CSR.",
         )
-        for pattern, role in (("sign-verbatim", _NO_ROLE), ("sign-verbatim/{role}", {})):
+        for pattern, role in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
             yield Path(
                 prefix + pattern,
                 fields={**_VERBATIM, **role, **more},

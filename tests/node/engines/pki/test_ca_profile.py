@@ -164,11 +164,19 @@ async def test_cross_sign_always_uses_the_existing_key(authority, exported):
     assert (await authority.body("list", "keys"))["keys"] == keys
 
 
-async def test_sign_verbatim_takes_no_role_from_the_body(authority):
-    await authority.request("update", "roles/unrecorded", {"no_store": True})
-    data = await authority.body("update", "sign-verbatim", {"csr": build_csr(), "role": "unrecorded", "ttl": "1h"})
-    listed = await authority.body("list", "certs/detailed")
-    assert listed["key_info"][data["serial_number"]]["role"] == ""
+async def test_a_role_in_the_body_of_sign_verbatim_needs_the_policy_of_its_path():
+    async with running_node() as node:
+        await node.ask("update", "sys/mounts/pki", type="pki")
+        await node.ask("update", "pki/root/generate/internal", **CA)
+        await node.ask("update", "pki/roles/short", max_ttl="1m")
+        await node.ask("update", "pki/roles/unrecorded", no_store=True)
+        rules = (f'path "pki/sign-verbatim{suffix}" {{ capabilities = ["update"] }}' for suffix in ("", "/short"))
+        await node.policy("signer", "\n".join(rules))
+        token, fields = await node.token("signer"), {"csr": build_csr(), "ttl": "1h"}
+        response = await node.ask("update", "pki/sign-verbatim", token, role="short", **fields)
+        assert response.data["expiration"] == node.now() + 60
+        with pytest.raises(PermissionDenied, match="sign-verbatim/unrecorded"):
+            await node.ask("update", "pki/sign-verbatim", token, role="unrecorded", **fields)
 
 
 @pytest.mark.parametrize("path", ["root/sign-intermediate", "root/sign-self-issued", "sign-verbatim"])
