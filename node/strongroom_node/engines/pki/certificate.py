@@ -57,6 +57,7 @@ class Certificate:
         self.issuer = DistinguishedName(fields[2].der)
         self.subject = DistinguishedName(fields[4].der)
         self.key_info = fields[5]
+        self._algorithm = fields[1]
         self._validity = fields[3]
         self._optional_fields = fields[6:]
 
@@ -108,7 +109,8 @@ class Certificate:
 
     def is_signed_by(self, issuer: "Certificate") -> bool:
         """Return whether `issuer` has this certificate's issuer name and the key that signed it."""
-        if self.issuer != issuer.subject:
+        # The outer algorithm identifier is not signed, so it must equal the inner one (RFC 5280, section 4.1.1.2).
+        if self.issuer != issuer.subject or self._algorithm != self._signed.algorithm:
             return False
         try:
             verify_signature(self._signed, issuer.public_key())

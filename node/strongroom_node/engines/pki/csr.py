@@ -85,6 +85,8 @@ def _parse_requested_extensions(attributes: der.Element) -> ParsedExtensions:
         oid = der.decode_oid(identifier)
         if oid not in {EXTENSION_REQUEST, _MICROSOFT_EXTENSION_REQUEST} or not values or not values[0].content:
             continue
+        if values[0].tag != der.SET:  # Go skips such an attribute, so an approver in Go would not see its names
+            raise der.DERInvalid("the extension request is malformed")
         previous = requests.get(oid, {})
         extensions = parse_extensions(der.split(values[0].content, "the extension request", _ATTRIBUTES_MAX)[0].der)
         if repeated := previous.keys() & extensions.keys():

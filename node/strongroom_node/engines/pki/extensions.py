@@ -143,13 +143,14 @@ def decode_authority_key_id(extensions: ParsedExtensions) -> bytes | None:
     return next((member.content for member in members if member.tag == _KEY_IDENTIFIER), None)
 
 
-def decode_name_constraints(extensions: ParsedExtensions) -> NameConstraints:
-    """Return the name constraints, which are empty if the extension is absent."""
+def decode_name_constraints(extensions: ParsedExtensions, limit: int = der.ELEMENTS_MAX) -> NameConstraints:
+    """Return the name constraints, which are empty if the extension is absent. `limit` applies to each list."""
     subtrees: dict[int, tuple[GeneralName, ...]] = {}
     for member in _split_value(extensions, ExtensionOID.NAME_CONSTRAINTS, "nameConstraints"):
         if member.tag not in {PERMITTED_SUBTREES, EXCLUDED_SUBTREES} or member.tag in subtrees:
             raise der.DERInvalid("nameConstraints is malformed")
-        bases = [der.unpack(item, "nameConstraints", None)[0] for item in der.split(member.content, "nameConstraints")]
+        items = der.split(member.content, "nameConstraints", limit)
+        bases = [der.unpack(item, "nameConstraints", None)[0] for item in items]
         if any(base.tag == IP and len(base.content) not in {8, 32} for base in bases):
             raise der.DERInvalid("nameConstraints has an IP range without a mask")
         subtrees[member.tag] = tuple(GeneralName(base.tag, base.content) for base in bases)

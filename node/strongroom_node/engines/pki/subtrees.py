@@ -1,6 +1,7 @@
 """Build, combine and evaluate name constraints (RFC 5280, section 4.2.1.10). Pure."""
 
 import re
+import sys
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from ipaddress import ip_network
@@ -74,11 +75,11 @@ def _index_domains(domains: tuple[str, ...]) -> frozenset[str]:
 
 
 def decode_dns_subtrees(extensions: ParsedExtensions) -> Subtrees:
-    """Return the DNS constraints among the extensions of a certificate."""
+    """Return the DNS constraints of a stored issuer. Earlier releases did not limit their number."""
     return Subtrees(
         *(
             tuple(name.content.decode("latin-1").lower() for name in names if name.tag == DNS)
-            for names in decode_name_constraints(extensions)
+            for names in decode_name_constraints(extensions, limit=sys.maxsize)
         )
     )
 

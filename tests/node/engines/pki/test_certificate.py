@@ -14,8 +14,9 @@ from support.lax_der import CA_VARIANTS, CSR_VARIANTS, KEY, build_ca, build_lax_
 
 from strongroom_node.engines.pki import der
 from strongroom_node.engines.pki.certificate import Certificate, parse_certificate
-from strongroom_node.engines.pki.csr import read_csr
+from strongroom_node.engines.pki.csr import EXTENSION_REQUEST, read_csr
 from strongroom_node.engines.pki.keypair import key_text, public_der
+from strongroom_node.engines.pki.registering import add_issuer, add_key
 from strongroom_node.engines.pki.together import alone
 from strongroom_node.sdk.certificates import der_of, pem, pem_blocks
 from strongroom_node.sdk.encoding import decode_base64
@@ -81,6 +82,7 @@ SAN = sequence(bytes.fromhex("0603551d11 0405 3003820161"))
         ({"extensions": SAN[:-3] + b"\x87\x01\x01"}, "IP address of 1 bytes"),
         ({"extensions": SAN[:-3] + b"\x82\x02a"}, "subjectAltName is truncated"),
         ({"subject": bytes.fromhex("3004 31810000")}, "BER, not DER"),
+        ({"attributes": sequence(der.encode_oid(EXTENSION_REQUEST), sequence(sequence(SAN)))}, "request is malformed"),
     ],
 )
 def test_a_rejected_csr_gets_a_readable_error(fields, message):
@@ -153,3 +155,21 @@ def test_a_corrupt_csr_is_a_bad_request(mutations):
     except BadRequest:
         return
     assert der.part(corrupt, 0) == der.part(PLAIN_CSR, 0)
+
+
+def test_a_certificate_whose_unsigned_algorithm_was_changed_does_not_verify():
+    original = Certificate(PLAIN_CA)
+    padded = sequence(der.part(der.part(PLAIN_CA, 1), 0), der.element(der.OCTET_STRING, b"unsigned"))
+    assert original.is_signed_by(original)
+    assert not Certificate(der.replace_part(PLAIN_CA, 1, padded)).is_signed_by(original)
+
+
+async def test_a_stored_issuer_with_more_name_constraints_than_an_import_allows_still_issues(pki):
+    domains = [x509.DNSName(f"d{number}.example.com") for number in range(der.ELEMENTS_MAX + 1)]
+    root = build_ca(extensions=der.extension(x509.NameConstraints(domains, None)))
+    with pki.view.transaction() as tx:
+        add_key(tx, KEY)
+        add_issuer(tx, Certificate(pem_blocks(root)[0].der))
+    await tx.commit()
+    response = await pki.request("update", "sign-verbatim", {"csr": build_lax_csr(extensions=SAN), "ttl": "1h"})
+    assert "clients will refuse a:" in " ".join(response.warnings)
