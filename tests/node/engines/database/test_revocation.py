@@ -202,6 +202,21 @@ async def test_open_sessions_neither_block_a_revocation_nor_keep_access(scene):
         assert not scene.exists(lease), statement
 
 
+@pytest.mark.parametrize("administrator", ATTRIBUTES)
+async def test_an_open_transaction_reads_nothing_after_the_revocation(scene):
+    for opening, read in (
+        ("PREPARE peek AS TABLE orders; BEGIN; EXECUTE peek", "EXECUTE peek"),
+        ("BEGIN; DECLARE peek CURSOR FOR TABLE orders", "FETCH ALL peek"),
+    ):
+        lease, idle_lease = await scene.lease(), await scene.lease()
+        session, idle_session = scene.log_in(**lease.data), scene.log_in(**idle_lease.data)
+        session(opening)
+        await scene.node.ask("update", "sys/leases/revoke-prefix/database/creds/app", sync=True)
+        with pytest.raises(psycopg2.Error):
+            session(read)
+        assert idle_session("SELECT 1") == [(1,)]
+
+
 async def test_a_user_is_locked_out_if_the_operators_statements_fail(scene):
     lease = await scene.lease(revocation_statements='DROP ROLE "{{name}}"; SELECT no_such_function()')
     session = scene.log_in(**lease.data)

@@ -55,6 +55,9 @@ FROM pg_auth_members WHERE member = ANY($1::oid[])"""
 
 CONNECTED_USERS: Final = "SELECT DISTINCT usesysid FROM pg_stat_activity WHERE usesysid = ANY($1::oid[])"
 
+USERS_IN_TRANSACTION: Final = f"{CONNECTED_USERS} AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'virtualxid')"  # noqa: S608
+"""Every transaction holds such a lock. Unlike the state of another user's session, locks are visible to all roles."""
+
 NEW_OWNER: Final = """SELECT rolsuper OR rolcreaterole OR pg_has_role(oid, session_user, 'MEMBER')
   OR EXISTS (SELECT FROM pg_roles s WHERE (s.rolsuper OR s.rolcreaterole) AND pg_has_role(r.oid, s.oid, 'MEMBER')),
   pg_has_role(oid, 'USAGE')

@@ -88,6 +88,9 @@ class Revocation:
         unsafe = {user.oid for user in before if user.has_memberships or user.attribute_resets or not user.can_log_in}
         unsafe |= {user.oid for user in users if user.has_dependents or not user.is_powerless}
         unsafe |= {user.oid for user in users if ends_all_sessions or self._removals[user.name].ends_sessions}
+        # An open transaction keeps its cursors, and its prepared statements read new rows with the cached privileges.
+        if others := [user.oid for user in users if user.oid not in unsafe]:
+            unsafe |= {oid for (oid,) in await self._session.query(catalog.USERS_IN_TRANSACTION, others)}
         if await self._end_sessions([user for user in users if user.oid in unsafe]):
             users = await self._load_users()
         return users, error
