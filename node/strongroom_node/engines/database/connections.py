@@ -107,8 +107,8 @@ def describe(config: Config) -> dict[str, Any]:
     }
 
 
-def decide(before: Config | None, request: Request) -> Config:
-    """The connection with what is given. Raises BadRequest."""
+def decide(before: Config | None, request: Request, *, may_decode: bool = True) -> Config:
+    """Apply a request to a connection. Without `may_decode`, the password is taken literally. Raises BadRequest."""
     config = with_one_kind_of_times(updated(before or Config(), request, **_certificate_with_key(request)), request)
     plugin = registry.load(config.plugin_name)
     if not config.connection_url:
@@ -117,7 +117,7 @@ def decide(before: Config | None, request: Request) -> Config:
     if url.unsupported and (before is None or before.connection_url != url.template):
         raise BadRequest(url.unsupported)
     given = config.root.given
-    username, password = _choose_credentials(url, request, config)
+    username, password = _choose_credentials(url, request, config, may_decode=may_decode)
     if username != given.username or not (password is None or config.was_replaced(password)):
         account = Account(username=username, password=given.password if password is None else password)
         config = replace(config, root=config.root if account == given else Passwords(given=account), written=b"")
@@ -131,10 +131,14 @@ def decide(before: Config | None, request: Request) -> Config:
     return replace(config, connection_url=url.template)
 
 
-def _choose_credentials(url: ConnectionURL, request: Request, config: Config) -> tuple[str, str | None]:
+def _choose_credentials(
+    url: ConnectionURL, request: Request, config: Config, *, may_decode: bool
+) -> tuple[str, str | None]:
     """Return the username, and the password if one is given. Those in the URL override the fields, as in Vault."""
     username, password = request.get("username", config.root.given.username), request.get("password")
-    if password and url.password == PASSWORD and url.is_percent_encoded and config.disable_escaping:
+    is_encoded = may_decode and url.password == PASSWORD and url.is_percent_encoded and config.disable_escaping
+    # Earlier releases stored it literally. Decoding it now would overwrite the working password, or a rotated one.
+    if password and is_encoded and password != config.root.given.password and not config.was_replaced(password):
         password = unquote(password)  # Vault puts it into the URL as it is, and its driver decodes it
     return (
         username if url.username in {"", USERNAME} else url.username,
@@ -158,15 +162,23 @@ def _certificate_with_key(request: Request) -> dict[str, str]:
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Configure a connection, once a login has worked."""
-    name, config = CONFIGS.key(request), decide(CONFIGS.find(engine, request), request)
+    name, before = CONFIGS.key(request), CONFIGS.find(engine, request)
+    config, may_decode = decide(before, request), True
     engine.require_policy(config.password_policy)
     schedule_of(config.rotation_schedule, config.rotation_window, engine.system.now())
     database = engine.connected(name, config)
     if config.verify_connection:
-        await _verify(database)
+        literal = decide(before, request, may_decode=False)
+        try:
+            await _verify(database)
+        except BadRequest:
+            if literal.root == config.root:
+                raise
+            await _verify(engine.connected(name, literal))  # earlier releases ignored disable_escaping
+            may_decode = False
     with engine.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
-        config = decide(before, request)
+        config = decide(before, request, may_decode=may_decode)
         warnings = [_moved(before or REMOVED.get(tx, name), config)] if tx.list_page(USERS + name, limit=1) else []
         CONFIGS.put(tx, name, before, config)
         if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):

@@ -90,6 +90,14 @@ async def test_every_way_to_give_credentials_logs_in_and_shows_no_password(confi
     assert details["username"] == fields.get("username", "odd@srv")
 
 
+async def test_disable_escaping_does_not_decode_a_password_that_works_literally(configure, postgres, ask):
+    ask("DROP ROLE IF EXISTS percent; CREATE ROLE percent LOGIN PASSWORD 'p%41'")
+    url = f"postgres://percent:{{{{password}}}}@127.0.0.1:{postgres.port}/app"
+    await configure(url, password="p%41", disable_escaping=True)
+    await configure(url, password="p%41", disable_escaping=True, verify_connection=False)
+    assert (await configure(url, verify_connection=True))["username"] == "percent"
+
+
 async def test_an_unknown_parameter_is_named(configure, postgres):
     with pytest.raises(BadRequest, match='unrecognized configuration parameter "ssl_mode"'):
         await configure(f"{postgres.url}&ssl_mode=require")
