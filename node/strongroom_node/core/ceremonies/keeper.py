@@ -292,6 +292,10 @@ class Keeper:
             log.info("sealed")
 
     async def _use_seal(self, seal: Seal) -> None:
+        if seal.stores_keys != self.has_recovery_keys:
+            # A rekey was planned for the other kind of shares: it would leave one unseal key, or hand out useless keys.
+            self.rekey.forget()
+            self.rekey_recovery.forget()
         self.custody.use_seal(seal)
         self.seal_change.forget()
         await self._watching.stop()

@@ -5,6 +5,7 @@ from support.fake_kms import FakeKMS
 from support.house import STATIC, House, forged_beside
 
 from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused
+from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.core.ceremonies.custody import (
     JOIN_KEY_PATH,
     RECOVERY_KEY_PATH,
@@ -105,6 +106,12 @@ async def test_all_nodes_move_to_the_new_seal_in_one_commit(node, standby, new_s
         assert (seal_status["type"], seal_status["migration"], seal_status["t"]) == (new_seal().kind, False, 2)
         assert each.keeper.staged.seal is None
     assert await restart(node, new_seal()) == b"secret"
+
+
+async def test_a_change_to_shamir_cancels_a_rekey_that_would_leave_one_unseal_key(node):
+    await node.keeper.rekey.start(RekeyBody(secret_shares=3, secret_threshold=2))
+    await change_seal(node, make_seal())
+    assert not node.keeper.rekey.status()["started"]
 
 
 async def test_a_shamir_cluster_moves_to_auto_unseal(opened):
