@@ -56,8 +56,10 @@ _URL: Final = re.compile(
 _QUERY_ITEM: Final = re.compile(r"(?=[^&])([^&=]*)(?:=([^&]*))?")
 _KEYWORD: Final = re.compile(r"\s*+([\w.]++)\s*+=\s*+")
 _VALUE: Final = re.compile(r"'((?:\\.|[^'\\])*+)'|(?!')((?:\\.?|[^\s\\])*+)", re.DOTALL | re.ASCII)
+_EMPTY_BEFORE_NEXT: Final = re.compile(r"=\s++[\w.]++=")
 _DOUBLE_QUOTED: Final = re.compile(r'"((?:\\.|[^"\\])*+)"(?!\S)', re.DOTALL)
 _ESCAPE: Final = re.compile(r"\\(.?)", re.DOTALL)
+_QUOTED_ESCAPES: Final = {quote: re.compile(rf"\\([\\{quote}])") for quote in "'\""}
 _HOST: Final = re.compile(r"(?:\[([^\]]*)\]|([^:\[\]]*))(?::([^:]*))?")
 _PORT: Final = re.compile(r"[0-9]{1,5}")
 _PORT_MAX: Final = 65_535
@@ -90,14 +92,15 @@ class _Token(NamedTuple):
     span: tuple[int, int]  # of the value in the text, with its quotes
 
 
-def parse_parameters(text: str, *, strict: bool = False, double_quotes: bool = False) -> dict[str, str]:
+def parse_parameters(text: str, *, strict: bool = False, shell_quoting: bool = False) -> dict[str, str]:
     """Return the non-empty parameters by name; of a repeated one, the last. Raises ConninfoInvalid.
 
-    `strict` rejects a query item without `=`, as libpq does and pgx does not. `double_quotes` accepts `name="a b"`,
-    which the storage's configuration has always allowed.
+    `strict` rejects a query item without `=`, as libpq does and pgx does not. `shell_quoting` keeps what the
+    storage's configuration has always meant: `name="a b"` is quoted, `name= next=1` is empty, and a backslash in
+    quotes stays unless it precedes that quote or another backslash.
     """
     parameters: dict[str, str] = {}
-    for name, value, _ in _tokenize(text, double_quotes=double_quotes):
+    for name, value, _ in _tokenize(text, shell_quoting=shell_quoting):
         if value is None and strict:
             raise ConninfoInvalid("connection_url has a query item that is not name=value")
         if (name, value) in {("ssl", "true"), ("requiressl", "1")}:
@@ -109,7 +112,7 @@ def parse_parameters(text: str, *, strict: bool = False, double_quotes: bool = F
 
 def replace_passwords(text: str, placeholder: str) -> str:
     """Return the connection string with `placeholder` in place of every password. Raises ConninfoInvalid."""
-    for name, value, (start, end) in reversed(_tokenize(text, double_quotes=False)):
+    for name, value, (start, end) in reversed(_tokenize(text, shell_quoting=False)):
         if name == "password" and value and value != placeholder:
             text = text[:start] + placeholder + text[end:]
     return text
@@ -170,11 +173,11 @@ def _pair_hosts(host_list: str, port_list: str, *, strict: bool) -> tuple[tuple[
     return tuple(parse_host(host, port, DEFAULT_PORT) for host, port in zip(hosts, ports, strict=False))
 
 
-def _tokenize(text: str, *, double_quotes: bool) -> list[_Token]:
+def _tokenize(text: str, *, shell_quoting: bool) -> list[_Token]:
     if len(text) > CHARACTERS_MAX:
         raise ConninfoInvalid(f"connection_url has more than {CHARACTERS_MAX} characters")
     url = _URL.fullmatch(text.rstrip())
-    tokens = list(_tokenize_url(url) if url else _tokenize_keywords(text, double_quotes=double_quotes))
+    tokens = list(_tokenize_url(url) if url else _tokenize_keywords(text, shell_quoting=shell_quoting))
     if any("\0" in name + (value or "") for name, value, _ in tokens):
         raise ConninfoInvalid("connection_url has a NUL character")  # it would end the value in the startup message
     return tokens
@@ -205,7 +208,7 @@ def _decode(text: str) -> str:
         raise ConninfoInvalid("connection_url has percent escapes that are not UTF-8: write % as %25") from None
 
 
-def _tokenize_keywords(text: str, *, double_quotes: bool) -> Iterator[_Token]:
+def _tokenize_keywords(text: str, *, shell_quoting: bool) -> Iterator[_Token]:
     position, end = 0, len(text.rstrip())
     while position < end or not position:
         keyword = _KEYWORD.match(text, position)
@@ -213,9 +216,13 @@ def _tokenize_keywords(text: str, *, double_quotes: bool) -> Iterator[_Token]:
             raise ConninfoInvalid(
                 "connection_url is no URL (postgresql://user:password@host:5432/database) and no list of keyword=value"
             )
-        value = _DOUBLE_QUOTED.match(text, keyword.end()) if double_quotes else None
+        if shell_quoting and _EMPTY_BEFORE_NEXT.match(text, keyword.end(1)):
+            position = keyword.end()
+            continue
+        value = _DOUBLE_QUOTED.match(text, keyword.end()) if shell_quoting else None
         value = value or _VALUE.match(text, keyword.end())
         if value is None:
             raise ConninfoInvalid("connection_url has a quoted value without a closing quote")
-        yield _Token(keyword[1], _ESCAPE.sub(r"\1", "".join(value.groups(default=""))), value.span())
+        escape = _QUOTED_ESCAPES.get(value[0][:1], _ESCAPE) if shell_quoting else _ESCAPE
+        yield _Token(keyword[1], escape.sub(r"\1", "".join(value.groups(default=""))), value.span())
         position = value.end()

@@ -51,7 +51,7 @@ def read_address(text: str, environ: Mapping[str, str] = os.environ) -> Address:
     """
     defaults = {name: environ[variable] for variable, name in _VARIABLES.items() if environ.get(variable)}
     try:
-        parameters = parse_parameters(text, strict=True, double_quotes=True)
+        parameters = parse_parameters(text, strict=True, shell_quoting=True)
         info = resolve_parameters(defaults | _read_service(defaults | parameters) | parameters, strict=True)
     except ConninfoInvalid as error:
         raise AddressInvalid(str(error)) from error

@@ -52,7 +52,7 @@ def _hash_node(config: ServerConfig) -> str:
     """Identify a node by its database and its listener. The password is left out, because it changes."""
     settings = {} if config.storage is None else config.storage.settings
     try:
-        parameters = parse_parameters(settings.get("connection_url", ""), double_quotes=True)
+        parameters = parse_parameters(settings.get("connection_url", ""), shell_quoting=True)
     except ConninfoInvalid:  # opening the storage reports it
         parameters = {}
     database = [parameters.get(name, "") for name in ("host", "port", "dbname", "service")]

@@ -88,3 +88,16 @@ def test_any_text_is_read_or_refused(text):
 
 def test_no_password_is_shown():
     assert "pass" not in repr(read_address("postgres://u:pass@host/db"))
+
+
+@pytest.mark.parametrize(
+    ("text", "query"),
+    [
+        ("user=u password= dbname=app", "user=u&dbname=app"),
+        (r"password='a\b' dbname=app", "password=a%5Cb&dbname=app"),
+        (r'password="a\b\"\\" dbname=app', "password=a%5Cb%22%5C&dbname=app"),
+        (r"password='a\'\\' dbname = app", "password=a%27%5C&dbname=app"),
+    ],
+)
+def test_keyword_strings_of_earlier_releases_keep_their_database_and_password(text, query):
+    assert read_address(text, {}).url == f"postgresql://?{query}"
