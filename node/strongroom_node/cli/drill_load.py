@@ -31,7 +31,7 @@ NO_RESPONSE: Final = "no response"
 
 
 class Sample(NamedTuple):
-    """One finished request: when it ended, and its status code or NO_RESPONSE if it failed."""
+    """One finished request: its completion time, and its status code or NO_RESPONSE if it failed."""
 
     end_time: float
     failure: str = ""

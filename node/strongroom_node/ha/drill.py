@@ -150,7 +150,7 @@ class Drills:
         return record
 
     async def finish(self) -> None:
-        """Remove the temporary mount now, and cancel a fault that has not begun."""
+        """Remove the temporary mount now, and cancel a fault that has not started."""
         async with self._lock:
             await self._close("the operator cancelled it")
 

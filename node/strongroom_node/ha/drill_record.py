@@ -65,7 +65,7 @@ def check_cooldown(latest: DrillRecord | None, now: float) -> str:
 
 
 def format_nodes(node_ids: Collection[str], addresses: Mapping[str, str]) -> str:
-    """Name nodes with their cluster addresses, because a generated ID tells an operator nothing."""
+    """Name nodes with their cluster addresses, because a generated ID means nothing to an operator."""
     return ", ".join(f"{node_id} at {addresses[node_id]}" for node_id in node_ids)
 
 

@@ -67,7 +67,7 @@ async def start_drill(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def finish_drill(engine: "SystemEngine", _request: Request) -> None:
-    """Remove the temporary mount, and cancel a fault that has not begun."""
+    """Remove the temporary mount, and cancel a fault that has not started."""
     await _require_drills(engine).finish()
 
 
