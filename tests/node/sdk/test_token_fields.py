@@ -21,10 +21,8 @@ def parse(before=None, **data):
 
 
 def test_every_field_has_its_place():
-    assert {name.removeprefix("token_") for name in TOKEN_FIELDS} == set(TokenParams.__struct_fields__) - {
-        "replaced",
-        "policies_as_given",
-    }
+    stored = {name.removeprefix("token_").replace("alias_", "alias_custom_") for name in TOKEN_FIELDS}
+    assert stored == set(TokenParams.__struct_fields__) - {"replaced", "policies_as_given"}
     assert set(TokenParams().describe()) == set(TOKEN_FIELDS)
 
 

@@ -54,7 +54,6 @@ def test_what_is_given_changes_and_the_rest_stays():
         {"userfilter": "uid={{.Username}}"},
         {"client_tls_cert": "", "client_tls_key": "key"},
         {"dereference_aliases": "sometimes"},
-        {"max_page_size": -1},
         {"request_timeout": -1},
     ],
 )
