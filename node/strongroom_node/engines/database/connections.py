@@ -163,6 +163,8 @@ def _certificate_with_key(request: Request) -> dict[str, str]:
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Configure a connection, once a login has worked."""
     name, before = CONFIGS.key(request), CONFIGS.find(engine, request)
+    plugin_name = request.get("plugin_name", before.plugin_name if before else "")
+    await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
     config, may_decode = decide(before, request), True
     engine.require_policy(config.password_policy)
     schedule_of(config.rotation_schedule, config.rotation_window, engine.system.now())

@@ -13,7 +13,7 @@ from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.port import Change
 from strongroom_node.engines.database.plugins.scram import scram_verifier
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, Config
-from strongroom_node.engines.database.statements import Statement
+from strongroom_node.engines.database.statements import Statement, read
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.rotation import Account, Passwords
@@ -85,6 +85,11 @@ class DatabaseEngine(Engine):
                 self.system.generate_password(name)
         except NotFound:
             raise BadRequest(f'password policy "{name}" does not exist') from None
+
+    async def preload_statements(self, plugin_name: str, texts: Sequence[str]) -> None:
+        """Parse statements in a thread, so that `read` finds them cached. The largest take a tenth of a second."""
+        if texts:
+            await self.system.run_blocking(read, texts, registry.load(plugin_name).dialect)
 
     def new_password(self, credential_config: Mapping[str, str], config: Config) -> str:
         """A password by the policy of a role, else by that of its connection."""

@@ -80,7 +80,8 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if STATIC.get(engine.view, ROLES.key(request)) is not None:
         raise BadRequest("Role and Static Role names must be unique")
     engine.require_policy(role.credential_config.get("password_policy", ""))
-    warnings = _check_role(ROLES.key(request), role, CONFIGS.get(engine.view, role.db_name))
+    config = CONFIGS.get(engine.view, role.db_name)
+    warnings = await engine.system.run_blocking(_check_role, ROLES.key(request), role, config)
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
     await ROLES.change(engine, request, _decide)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import DatabaseEngine, NotConfigured
-from strongroom_node.engines.database.records import ROLES, STATIC, Config, StaticRole
+from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, StaticRole
 from strongroom_node.engines.database.role_warnings import check_statements
 from strongroom_node.engines.database.roles import NotAllowed, checked_credentials, require_allowed
 from strongroom_node.engines.database.rotating import (
@@ -87,6 +87,9 @@ def _require_usable(name: str, role: StaticRole, config: Config) -> None:
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Write a role. One that is new to its database is there once its first rotation has worked."""
+    role = _decide(STATIC.find(engine, request), request)
+    if config := CONFIGS.get(engine.view, role.db_name):
+        await engine.preload_statements(config.plugin_name, role.rotation_statements)
     name, now = STATIC.key(request), engine.system.now()
     with engine.view.transaction() as tx:
         before = STATIC.get(tx, name)  # with the password that a rotation may just have stored
