@@ -204,10 +204,10 @@ async def test_statements_are_tokenised_as_the_server_does(node, ask, creation, 
 
 
 async def test_a_mistyped_placeholder_never_becomes_the_password(node, ask):
-    creation = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{pasword}}'"
+    creation = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{passwd}}'"
     response = await node.ask("update", "database/roles/typo", db_name="pg", creation_statements=creation)
-    assert "unknown placeholder {{pasword}}" in response.warnings[0]
-    assert "{{pasword}} would be the password" in str(await node.refusal("read", "database/creds/typo"))
+    assert "unknown placeholder {{passwd}}" in response.warnings[0]
+    assert "{{passwd}} would be the password" in str(await node.refusal("read", "database/creds/typo"))
     assert ask(USERS) == []
 
 

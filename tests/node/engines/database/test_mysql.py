@@ -176,7 +176,7 @@ async def test_end_sessions_names_the_privileges_that_it_lacks(node, mariadb, ma
 
 
 async def test_a_user_is_locked_out_if_the_operators_statements_fail(node, mariadb):
-    await node.ask("update", "database/roles/app", revocation_statements="DROP USERR '{{name}}'")
+    await node.ask("update", "database/roles/app", revocation_statements="DROP PERSON '{{name}}'")
     lease = await node.ask("read", "database/creds/app")
     revocation = {"lease_id": lease.secret.lease_id, "sync": True}
     assert "Error 1064" in str(await node.refusal("update", "sys/leases/revoke", **revocation))

@@ -217,6 +217,21 @@ async def test_an_open_transaction_reads_nothing_after_the_revocation(scene):
         assert idle_session("SELECT 1") == [(1,)]
 
 
+@pytest.mark.parametrize("administrator", ["createrole"])
+async def test_another_users_lock_does_not_delay_the_lockout(scene):
+    lease, blocker = await scene.lease(), scene.log_in(**(await scene.lease()).data)
+    session = scene.log_in(**lease.data)
+    blocker("BEGIN; GRANT SELECT ON orders TO PUBLIC")  # grants nothing, but locks the table's ACL
+    assert "lock timeout" in await scene.fail_to_revoke(lease)
+    with pytest.raises(psycopg2.OperationalError):
+        scene.log_in(**lease.data)
+    with pytest.raises(psycopg2.OperationalError):
+        session("TABLE orders")
+    blocker("ROLLBACK")
+    await scene.revoke(lease)
+    assert not scene.exists(lease)
+
+
 async def test_a_user_is_locked_out_if_the_operators_statements_fail(scene):
     lease = await scene.lease(revocation_statements='DROP ROLE "{{name}}"; SELECT no_such_function()')
     session = scene.log_in(**lease.data)
