@@ -19,6 +19,7 @@ TESTS ?= tests
 ARGS ?=
 CHART ?=
 W ?=
+DRILL_TESTS ?=
 
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 
@@ -123,7 +124,8 @@ interop: $(READY) ## Test against real programs from conda-forge: Terraform, Vau
 	@$(BIN)/pytest -n 2 --dist worksteal -m interop -rs $(ARGS) tests/interop
 
 # At most six minutes on two idle cores.
-INTEROP_CI := tests/interop/terraform
+INTEROP_CI := $(addprefix tests/interop/,terraform test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
+  test_kubernetes.py test_consul.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
 
 .PHONY: interop-ci
 interop-ci: $(READY) ## The part of `make interop` that CI runs
@@ -171,6 +173,10 @@ faults: $(READY) ## One node: processes killed under load, torn and flipped jour
 .PHONY: drill
 drill: $(READY) ## Failover drills with figures: ARGS="kill-leader partition --times 5", or ARGS=--short
 	@PYTHONPATH=tests $(BIN)/python -m drills $(ARGS)
+
+.PHONY: drill-command
+drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft and on PostgreSQL
+	@$(BIN)/pytest -m slow -rs -k "$(DRILL_TESTS)" $(ARGS) tests/node/system/test_drill.py
 
 .PHONY: deploy-check
 deploy-check: $(READY) ## Files in deploy/ before real clusters: rolling restarts behind balancers, alerts that come and go
