@@ -1,6 +1,6 @@
 """Events of consensus in the log: fixed words, in the order in which things happen, and never a flood.
 
-`EVENTS` is the only list; docs/guide.md has the same, under "What the log tells of a failover". What may happen again
+`EVENTS` is the only list; docs/reference/log-events.md has the same events in a table. What may happen again
 and again while something is wrong is logged once and then from time to time, with how often it was left out. A new
 leader ends that, so that the next failover is logged whole.
 """

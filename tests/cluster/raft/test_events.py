@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from strongroom_cluster.raft.events import EVENTS, Event, RaftEvents
 
-GUIDE = Path(__file__).parents[3] / "docs" / "guide.md"
+GUIDE = Path(__file__).parents[3] / "docs" / "reference" / "log-events.md"
 
 
 def settled() -> World:
