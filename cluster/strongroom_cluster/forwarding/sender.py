@@ -42,6 +42,7 @@ class ForwardSender:
         self._flight = _Flight()
         self._links: dict[tuple[str, str], _AskingLink] = {}
         self._dials: dict[tuple[str, str], asyncio.Task[_AskingLink]] = {}
+        self._wanted: list[tuple[str, str]] = []  # the target of each request that waits for a link
         self._open: set[_AskingLink] = set()
         self._is_closed = False
         if credentials is not None:
@@ -120,7 +121,11 @@ class ForwardSender:
         link = self._usable(target)
         if link is None:
             dial = self._dial(target)
-            await asyncio.wait([dial])  # others may wait for the same: it goes on if one of them is cancelled
+            self._wanted.append(target)
+            try:
+                await asyncio.wait([dial])  # others may wait for the same: it goes on if one of them is cancelled
+            finally:
+                self._wanted.remove(target)
             if dial.cancelled():
                 raise ForwardRefused("this node stops")
             if dial.exception() is not None:
@@ -148,9 +153,10 @@ class ForwardSender:
         if isinstance(error, ssl.SSLError | CertificateInvalid):
             self.refusals.refuse(str(error), target[0])
         elif error is None:
-            for link in self._links.values():
-                link.retire()
-            self._links = {target: dial.result()}
+            # A link to another node may have opened just now, for a request that has not been sent yet.
+            for other in [other for other in self._links if other == target or other not in self._wanted]:
+                self._links.pop(other).retire()
+            self._links[target] = dial.result()
 
     async def _open_link(self, target: tuple[str, str]) -> "_AskingLink":
         link = _AskingLink(self)

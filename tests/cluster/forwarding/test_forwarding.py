@@ -261,6 +261,22 @@ async def test_another_active_node_gets_another_connection(active: Active, stand
     await other.close()
 
 
+async def test_concurrent_requests_reach_different_nodes(active: Active, standby: ForwardSender, monkeypatch) -> None:
+    other, open_link, all_connected = Active("n3"), standby._open_link, asyncio.Barrier(2)
+
+    async def open_together(target):
+        opened = await open_link(target)
+        await all_connected.wait()
+        return opened
+
+    monkeypatch.setattr(standby, "_open_link", open_together)
+    requests = [standby.forward(name, node.address, {}, b"ab", 60) for name, node in (("n1", active), ("n3", other))]
+    responses = await asyncio.gather(*requests, return_exceptions=True)
+    await standby.close()
+    await other.close()
+    assert responses == [Answer({"from": "n1"}, b"ba")] * 2
+
+
 async def test_flight_is_bounded_and_in_order(active: Active, standby: ForwardSender, monkeypatch) -> None:
     monkeypatch.setattr(sender, "FLIGHT_MAX", 2)
     monkeypatch.setattr(sender, "WAITING_MAX", 2)
