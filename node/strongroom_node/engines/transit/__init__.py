@@ -1,4 +1,4 @@
-"""The transit engine: cryptography as a service, with keys that do not leave it unless they are meant to."""
+"""The transit engine: cryptography as a service, with keys that stay in the engine unless they are exportable."""
 
 from strongroom_node.engines.transit import (
     backup,

@@ -1,7 +1,8 @@
-"""Versions with a public half: RSA, ECDSA and Ed25519.
+"""Asymmetric key versions: RSA, ECDSA and Ed25519.
 
-Private keys are loaded when first used and kept. Stored keys were checked when they were made or imported, and the
-barrier vouches that they are the same: OpenSSL's own check of an RSA-4096 key stops every other request for 300 ms.
+Private keys are loaded on first use and cached. They are not validated on loading, because OpenSSL's check of an
+RSA-4096 key blocks every other request for 300 ms. Stored keys were validated when they were generated or imported, and
+the barrier guarantees their integrity.
 """
 
 from abc import ABC, abstractmethod
@@ -33,38 +34,38 @@ _NO_PRIVATE_TO_DECRYPT: Final = "cannot decrypt ciphertext, key version does not
 
 
 def load_private(der: bytes) -> Private:
-    """A private key that is known to be good."""
+    """Load a trusted private key without validating it."""
     return cast("Private", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
 
 
 def load_public(der: bytes) -> Public:
-    """A public key that is known to be good."""
+    """Load a trusted public key."""
     return cast("Public", serialization.load_der_public_key(der))
 
 
 def public_der(key: Public) -> bytes:
-    """The stored form of a public key."""
+    """Encode a public key for storage, as a DER SubjectPublicKeyInfo."""
     return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
 
 
 def private_der(key: Private) -> bytes:
-    """The stored form of a private key that is not Ed25519."""
+    """Encode an RSA or ECDSA private key for storage, as PKCS#8 DER."""
     return key.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
 
 
 def public_text(stored: Stored) -> str:
-    """The public half of a version as answers show it: PEM, or for Ed25519 base64 of its 32 bytes; "" for none."""
+    """Format a version's public key for a response: PEM, base64 of the 32 bytes for Ed25519, or "" if it has none."""
     if not stored.public:
         return ""
     if KINDS[stored.type].family is Family.ED25519:
-        return encode_base64(stored.public[-SEED_BYTES:])  # RFC 8410: what comes before says that it is Ed25519
+        return encode_base64(stored.public[-SEED_BYTES:])  # RFC 8410: the prefix only identifies the algorithm
     return pem("PUBLIC KEY", stored.public) + "\n"
 
 
 class SigningVersion(KeyVersion, ABC):
-    """A version that signs, or only verifies if its private half is elsewhere."""
+    """A key version that signs and verifies, or only verifies if it has no private key."""
 
     __slots__ = ("_private", "_public")
 
@@ -75,17 +76,17 @@ class SigningVersion(KeyVersion, ABC):
 
     @property
     def has_private(self) -> bool:
-        """True if the private half is here."""
+        """Return whether the version has a private key."""
         return bool(self.stored.secret)
 
     def public(self) -> Public:
-        """The public half. A derived Ed25519 key has none."""
+        """Return the public key. A derived Ed25519 key has none."""
         if self._public is None:
             self._public = load_public(self.stored.public)
         return self._public
 
     def private(self, missing: str = _NO_PRIVATE_TO_SIGN) -> Private:
-        """The private half. Raises BadRequest with `missing` if it is not here."""
+        """Return the private key. Raise BadRequest with the message `missing` if the version has none."""
         if self._private is None:
             if not self.has_private:
                 raise BadRequest(missing)
@@ -95,19 +96,19 @@ class SigningVersion(KeyVersion, ABC):
     def _load(self) -> Private:
         return load_private(self.stored.secret)
 
-    def for_context(self, key: Key, context: bytes) -> "SigningVersion":  # noqa: ARG002  -- for those that derive
-        """The version that signs for a context: this one, unless the key is derived. Raises BadRequest."""
+    def for_context(self, key: Key, context: bytes) -> "SigningVersion":  # noqa: ARG002  -- used by subclasses
+        """Return the version that signs for a context: this one, unless the key is derived. Raises BadRequest."""
         if key.derived:
             raise BadRequest(f"key derivation not supported for keys of type {key.type}")
         return self
 
     @abstractmethod
     def sign(self, data: bytes, how: Signing) -> bytes:
-        """The signature of data. Raises BadRequest for wishes that do not fit the type of key."""
+        """Sign the data. Raise BadRequest if the options do not apply to the key type."""
 
     @abstractmethod
     def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:
-        """Whether the signature fits. Raises BadRequest for what is no signature at all."""
+        """Return whether the signature is valid. Raise BadRequest if it is malformed."""
 
 
 class RSAVersion(SigningVersion):
@@ -117,7 +118,7 @@ class RSAVersion(SigningVersion):
     _encryption_padding: ClassVar[padding.AsymmetricPadding] = _OAEP
 
     def with_padding(self, scheme: str) -> KeyVersion:
-        """Return this version as it encrypts and decrypts with `oaep` or `pkcs1v15`. Raises BadRequest."""
+        """Return a view of this version that uses `oaep` or `pkcs1v15` padding. Raises BadRequest."""
         if scheme not in PADDING_SCHEMES:
             raise BadRequest(f"unknown padding scheme: {scheme[:32]}; use oaep or pkcs1v15")
         return self if scheme == "oaep" else _PKCS1v15Version(self)
@@ -128,9 +129,9 @@ class RSAVersion(SigningVersion):
         plaintext: bytes,
         context: bytes,  # noqa: ARG002
         associated: bytes,
-        random: Random = random_bytes,  # noqa: ARG002  -- OAEP asks the kernel itself
+        random: Random = random_bytes,  # noqa: ARG002  -- OpenSSL generates the padding's randomness
     ) -> bytes:
-        """Encrypt a message that is short enough."""
+        """Encrypt a message. Raise BadRequest if it is too long for the key size."""
         _refuse_associated(key, associated)
         try:
             return cast("rsa.RSAPublicKey", self.public()).encrypt(plaintext, self._encryption_padding)
@@ -138,7 +139,7 @@ class RSAVersion(SigningVersion):
             raise BadRequest("failed to RSA encrypt the plaintext: message too long for RSA key size") from None
 
     def open(self, key: Key, blob: bytes, context: bytes, associated: bytes) -> bytes:  # noqa: ARG002
-        """The plaintext; what is wrong with a ciphertext is not told. Takes up to 3 ms."""
+        """Decrypt a ciphertext, in up to 3 ms. The error does not reveal why a ciphertext is invalid."""
         _refuse_associated(key, associated)
         private = cast("rsa.RSAPrivateKey", self.private(_NO_PRIVATE_TO_DECRYPT))
         try:
@@ -147,7 +148,7 @@ class RSAVersion(SigningVersion):
             raise BadRequest("failed to RSA decrypt the ciphertext: decryption error") from None
 
     def sign(self, data: bytes, how: Signing) -> bytes:
-        """Sign; takes up to 3 ms."""
+        """Sign the data, in up to 3 ms."""
         private = cast("rsa.RSAPrivateKey", self.private())
         try:
             return private.sign(how.digest(data), self._padding(how, is_new=True), _hash_of(how))
@@ -155,7 +156,7 @@ class RSAVersion(SigningVersion):
             raise BadRequest(_refused(how)) from None
 
     def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:
-        """Verify."""
+        """Return whether the RSA signature is valid."""
         public = cast("rsa.RSAPublicKey", self.public())
         try:
             public.verify(
@@ -233,12 +234,12 @@ def _refused(how: Signing) -> str:
 
 
 class ECDSAVersion(SigningVersion):
-    """ECDSA over a NIST curve; signatures are DER, or r and s in a row for JWS."""
+    """ECDSA over a NIST curve. Signatures are DER, or r and s concatenated for JWS."""
 
     __slots__ = ()
 
     def sign(self, data: bytes, how: Signing) -> bytes:
-        """Sign."""
+        """Sign the data with ECDSA."""
         private = cast("ec.EllipticCurvePrivateKey", self.private())
         digest, algorithm = self._input(data, how)
         signature = private.sign(digest, algorithm)
@@ -248,7 +249,7 @@ class ECDSAVersion(SigningVersion):
         return r.to_bytes(self._size, "big") + s.to_bytes(self._size, "big")
 
     def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:
-        """Verify."""
+        """Return whether the ECDSA signature is valid."""
         public = cast("ec.EllipticCurvePublicKey", self.public())
         digest, algorithm = self._input(data, how)
         if how.is_jws:
@@ -268,7 +269,7 @@ class ECDSAVersion(SigningVersion):
         return True
 
     def agree(self, peer: ec.EllipticCurvePublicKey) -> bytes:
-        """The secret shared with the holder of another key of the same curve (ECDH). Raises BadRequest."""
+        """Compute the ECDH shared secret with a peer's key on the same curve. Raises BadRequest."""
         private = cast("ec.EllipticCurvePrivateKey", self.private())
         try:
             return private.exchange(ec.ECDH(), peer)
@@ -277,15 +278,15 @@ class ECDSAVersion(SigningVersion):
 
     @property
     def _size(self) -> int:
-        """Bytes of one coordinate."""
+        """Return the size of one coordinate in bytes."""
         curve = self.kind.curve
         return 0 if curve is None else (curve.key_size + 7) // 8
 
     def _input(self, data: bytes, how: Signing) -> tuple[bytes, ec.ECDSA]:
-        """What is signed of a digest: its leftmost bits, as many as the curve has (FIPS 186-5, section 6.4.1).
+        """Truncate the digest to its leftmost bits, as many as the curve has (FIPS 186-5, section 6.4.1).
 
-        A prehashed input need not be as long as the named hash, so the length is brought to one that the library
-        takes; leading zeros change no number.
+        A prehashed input can differ in length from the named hash, so the digest is padded to a length that the library
+        accepts. Leading zeros do not change its value. Returns the digest and the signature algorithm.
         """
         if how.hash is None:
             raise BadRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
@@ -307,7 +308,7 @@ _BY_SIZE: Final[dict[int, hashes.HashAlgorithm]] = {
 
 
 class Ed25519Version(SigningVersion):
-    """Ed25519, which hashes by itself; a context may make another key of it."""
+    """Ed25519, which hashes its input internally and supports key derivation."""
 
     __slots__ = ()
 
@@ -315,7 +316,7 @@ class Ed25519Version(SigningVersion):
         return ed25519.Ed25519PrivateKey.from_private_bytes(self.stored.secret[:SEED_BYTES])
 
     def for_context(self, key: Key, context: bytes) -> "Ed25519Version":
-        """The key that a context makes of this one."""
+        """Return the key derived for a context, or this version if the key does not use derivation."""
         if not key.derived:
             return self
         if not context:
@@ -323,12 +324,12 @@ class Ed25519Version(SigningVersion):
         seed = derive(key.kdf, self.stored.secret, context, SEED_BYTES)
         return Ed25519Version(ed25519_stored(ed25519.Ed25519PrivateKey.from_private_bytes(seed)))
 
-    def sign(self, data: bytes, how: Signing) -> bytes:  # noqa: ARG002  -- no other hash is possible
-        """Sign the data themselves, whatever hash was asked for."""
+    def sign(self, data: bytes, how: Signing) -> bytes:  # noqa: ARG002  -- the hash is fixed
+        """Sign the data directly, ignoring the requested hash algorithm."""
         return cast("ed25519.Ed25519PrivateKey", self.private()).sign(data)
 
-    def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:  # noqa: ARG002  -- no other hash is possible
-        """Verify."""
+    def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:  # noqa: ARG002  -- the hash is fixed
+        """Return whether the Ed25519 signature is valid."""
         try:
             cast("ed25519.Ed25519PublicKey", self.public()).verify(signature, data)
         except InvalidSignature:
@@ -337,7 +338,7 @@ class Ed25519Version(SigningVersion):
 
 
 def ed25519_stored(private: ed25519.Ed25519PrivateKey, mac: bytes = b"") -> Stored:
-    """The record of an Ed25519 key."""
+    """Build the version record for an Ed25519 key."""
     public = private.public_key()
     secret = private.private_bytes_raw() + public.public_bytes_raw()
     return Stored(type="ed25519", secret=secret, public=public_der(public), mac=mac)

@@ -1,4 +1,4 @@
-"""A key with all its versions as one text, in Vault's own form, and back."""
+"""Backup and restore of a key with all its versions, in Vault's format."""
 
 from typing import Any, Final
 
@@ -20,7 +20,7 @@ _RESTORED: Final = "failed to restore the key: "
 
 
 async def backup(engine: TransitEngine, request: Request) -> Response | None:
-    """The key in the clear, if its configuration allows it. The key's record tells that it was done."""
+    """Return a plaintext backup if the key's configuration allows it, and note the backup in the key's record."""
     name = checked_name(request.fields["name"])
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
@@ -41,7 +41,7 @@ async def backup(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def restore(engine: TransitEngine, request: Request) -> Response | None:
-    """Make a key of a backup; in place of one that is there only if that is asked for."""
+    """Restore a key from a backup. An existing key is replaced only with `force`."""
     if not (text := request.get("backup", "")):
         raise BadRequest("'backup' must be supplied")
     name, key, stored = await engine.system.run_blocking(gojson.read, decoded(text, "'backup' is not valid: "))

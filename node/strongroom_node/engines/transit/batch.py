@@ -1,4 +1,4 @@
-"""Requests for one thing or for many: read, worked on in slices that leave the event loop its turns, answered."""
+"""Single and batch requests: parsing, processing in slices that do not block the event loop, and responses."""
 
 import asyncio
 import time
@@ -15,28 +15,28 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.tools import INLINE_BYTES_MAX
 
 ITEMS_MAX: Final = 10_000
-"""What the listener's bounds on JSON are made for; of the slowest work (RSA-4096) half a minute of one thread."""
+"""The listener's JSON limits are sized for this. The slowest operation (RSA-4096) then takes 30 s on one thread."""
 
 SLICE_ITEMS: Final = 16
-"""Up to 50 ms of a pool thread, then others have their turn."""
+"""Occupies a pool thread for up to 50 ms before other jobs can run."""
 SLICE_ITEMS_LARGE: Final = 128
-"""For work that is quick for each item, and on a thread because the request is large."""
+"""Slice size for fast operations that run on a thread only because the request is large."""
 TURN_SECONDS: Final = 0.001
-"""After so much work on the event loop other requests have their turn."""
+"""How long a batch runs on the event loop before it yields to other requests."""
 
 _REFUSED_STATUS: Final = 400
 _STATUSES: Final = range(200, 500)
-"""What a caller may choose; that the server failed would not be true, and clients would ask again."""
+"""Statuses that a caller may choose. A 5xx would wrongly report a server failure, and clients would retry."""
 _BODILESS: Final = frozenset({204, 205, 304})
 
 
 class Item(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One item of a batch. Its result carries `reference`, the caller's own name for it."""
+    """One item of a batch. `reference` is the caller's label for the item and is echoed in its result."""
 
     reference: str | None = None
 
     def __repr__(self) -> str:
-        """Without what the caller sent."""
+        """Omit the caller's data."""
         return f"<{type(self).__name__}>"
 
 
@@ -57,12 +57,12 @@ STATUS_FIELDS: Final[dict[str, Field]] = {
 
 
 def is_batch(request: Request) -> bool:
-    """True if the caller sent many."""
+    """Return whether the request has `batch_input`."""
     return "batch_input" in request.fields
 
 
 def read_items(request: Request, kind: type[T]) -> list[T]:
-    """The items of a batch in their types. Raises BadRequest."""
+    """Parse the items of a batch as `kind`. Raises BadRequest."""
     given = request.fields["batch_input"]
     if not isinstance(given, list):
         raise BadRequest("failed to parse batch input: source data must be an array or slice")
@@ -96,13 +96,13 @@ def _without_nulls(item: dict[str, Any]) -> dict[str, Any]:
 
 
 def check_contexts(contexts: Sequence[str | None]) -> None:
-    """Raise BadRequest if some items have a context and others do not: one was forgotten."""
+    """Raise BadRequest if only some of the items have a context, which suggests that one was forgotten."""
     if any(contexts) and not all(contexts):
         raise BadRequest("context should be set either in all the request blocks or in none")
 
 
 async def run_one(engine: TransitEngine, request: Request, job: Job, *, is_slow: bool) -> Result:
-    """The result of one job, off the event loop if it is slow or large. Raises what the job raises."""
+    """Run one job, off the event loop if it is slow or the request is large. The job's errors propagate."""
     if is_slow or len(request.body) > INLINE_BYTES_MAX:
         return await engine.system.run_blocking(job)
     return job()
@@ -118,10 +118,10 @@ async def run_many(
     *,
     is_slow: bool,
 ) -> tuple[list[Result], int]:
-    """Each item's result with its reference, in order, and how many failed.
+    """Process a batch and return the results in order, each with its reference, and the number of failures.
 
-    `prepare` may look into the store and runs on the event loop; `work` gets what it found, maybe on another thread.
-    `tell` makes a result of an error's message.
+    `prepare` runs on the event loop and may read the store. `work` receives its result, possibly on another thread.
+    `tell` converts an error message to a result.
     """
     is_off_loop = is_slow or len(request.body) > INLINE_BYTES_MAX
     size = SLICE_ITEMS_LARGE if is_off_loop and not is_slow else SLICE_ITEMS
@@ -144,17 +144,17 @@ async def run_many(
 
 
 def refused(told: str) -> Result:
-    """The result of an item that failed, where it has no other members."""
+    """Build the result of a failed item that has only an error message."""
     return {"error": told}
 
 
 def run_job(_item: object, job: Job) -> Result:
-    """The work of those whose `prepare` makes a job of each item."""
+    """Run the job. Serves as `work` for callers whose `prepare` returns a job for each item."""
     return job()
 
 
 def _prepared(prepare: Callable[[T], P], items: Sequence[T]) -> Iterator[P]:
-    """As `map`, but everything is looked up now; an error waits until its item has its turn."""
+    """Apply `prepare` to all items eagerly, deferring each error until the iterator reaches its item."""
     found: list[P | RequestError] = []
     for item in items:
         try:
@@ -187,12 +187,15 @@ def _run(
 
 
 def answer(results: list[Result]) -> Response:
-    """The answer with one result for each item."""
+    """Build a response with one result for each item."""
     return Response(data={"batch_results": results})
 
 
 def answer_with_status(request: Request, results: list[Result], failed: int) -> Response:
-    """The same, refused if items failed; the caller may choose the status if others did not."""
+    """Build a batch response, with status 400 if any item failed.
+
+    The caller may override the status for a partial failure.
+    """
     response = answer(results)
     if not failed:
         return response

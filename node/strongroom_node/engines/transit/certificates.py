@@ -1,4 +1,4 @@
-"""Certificate signing requests by a key, and the certificates that came of them."""
+"""CSRs signed by a transit key, and the certificate chains issued for them."""
 
 from collections.abc import Iterable
 from typing import Final, cast
@@ -24,18 +24,18 @@ from strongroom_node.sdk.response import Response
 
 TEXT_BYTES_MAX: Final = 64 << 10
 CHAIN_LENGTH_MAX: Final = 16
-"""Longer chains are taken by no verifier that we know of; a whole chain stands in a version's record."""
+"""No known verifier accepts a longer chain. The whole chain is stored in the version's record."""
 
 _NO_VERSION: Final = "no such key version"
 
 
 def chain_text(chain: Iterable[bytes]) -> str:
-    """A chain as answers show it: PEM, one after the other."""
+    """Format a chain for a response, as concatenated PEM certificates."""
     return "\n".join(pem("CERTIFICATE", der) for der in chain)
 
 
 def _signing_key(engine: TransitEngine, request: Request) -> Key:
-    """The key of a request, which must be one with a public half of its own. Raises BadRequest."""
+    """Return the request's key, which must be asymmetric and not derived. Raises BadRequest."""
     name = request.fields["name"]
     key = engine.usable(name, f"key with provided name '{name}' not found")
     if not key.kind.signs:
@@ -53,7 +53,7 @@ def _number(key: Key, request: Request) -> int:
 
 
 def _hash_of(kind: Kind) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
-    """The hash that certificates of such keys use; Ed25519 brings its own."""
+    """Return the hash for signing a CSR with this key type, or None for Ed25519, which has its own."""
     if kind.family is Family.ED25519:
         return None
     bits = 0 if kind.curve is None else kind.curve.key_size
@@ -63,7 +63,7 @@ def _hash_of(kind: Kind) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None
 
 
 def _make_csr(private: Private, kind: Kind, template: x509.CertificateSigningRequest | None) -> str:
-    """A request in PEM, signed. Raises ValueError for a template whose content cannot be taken over."""
+    """Build and sign a CSR in PEM. Raise ValueError if the template's content cannot be copied."""
     builder = x509.CertificateSigningRequestBuilder(
         subject_name=x509.Name([]) if template is None else template.subject,
         extensions=[] if template is None else list(template.extensions),
@@ -83,7 +83,7 @@ def _template(text: str) -> x509.CertificateSigningRequest | None:
 
 
 async def sign_request(engine: TransitEngine, request: Request) -> Response | None:
-    """Make a signing request; subject and extensions are those of the given one."""
+    """Create a CSR with the subject and extensions of the template in `csr`."""
     key = _signing_key(engine, request)
     version = cast("SigningVersion", engine.version(key, _number(key, request)))
     template = _template(request.get("csr", ""))
@@ -96,7 +96,7 @@ async def sign_request(engine: TransitEngine, request: Request) -> Response | No
 
 
 def read_chain(text: str) -> list[x509.Certificate]:
-    """The certificates of a PEM text, the leaf first. Raises BadRequest."""
+    """Parse a PEM certificate chain that starts with the leaf. Raises BadRequest."""
     if len(text) > TEXT_BYTES_MAX:
         raise BadRequest(f"the certificate chain is larger than {TEXT_BYTES_MAX} bytes")
     try:
@@ -109,7 +109,7 @@ def read_chain(text: str) -> list[x509.Certificate]:
 
 
 def check_chain(chain: list[x509.Certificate], stored: Stored) -> tuple[bytes, ...]:
-    """The chain in DER, if its leaf is for a version's public half. Raises BadRequest."""
+    """Check that the leaf certifies the version's public key, and return the chain in DER. Raises BadRequest."""
     refused = "failed to persist certificate chain: "
     if _is_ca(chain[0]):
         raise BadRequest(f"{refused}certificate in the first element is not a valid leaf certificate")
@@ -132,7 +132,7 @@ def _is_ca(certificate: x509.Certificate) -> bool:
 
 
 async def set_certificate(engine: TransitEngine, request: Request) -> Response | None:
-    """Keep the certificates of a version's public half beside it."""
+    """Store a certificate chain with the key version that it certifies."""
     name = checked_name(request.fields["name"])
     _signing_key(engine, request)
     chain = read_chain(request.get("certificate_chain", ""))

@@ -1,4 +1,4 @@
-"""Configuration: of a key, of all keys of a mount, of the cache that Vault has; and rotating and trimming by hand."""
+"""Configuration of a key, of a mount and of Vault's key cache; manual rotation and trimming."""
 
 from typing import Any, Final
 
@@ -21,7 +21,7 @@ _FIRST_IS_ONE: Final = "transit key numbering starts at 1; forcing minimum to 1"
 
 
 async def configure(engine: TransitEngine, request: Request) -> Response | None:
-    """Set what was given of a key's settings."""
+    """Update the key settings that the request provides."""
     name = checked_name(request.fields["name"])
     changes: dict[str, Any] = {
         field: request.fields[given]
@@ -54,7 +54,7 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def rotate(engine: TransitEngine, request: Request) -> Response | None:
-    """Add a version, which encrypts and signs from now on."""
+    """Add a key version, which becomes the default for encryption and signing."""
     name = checked_name(request.fields["name"])
     key = engine.usable(name, "key not found")
     record.rotated(key, engine.now())
@@ -70,7 +70,7 @@ async def rotate(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def trim(engine: TransitEngine, request: Request) -> Response | None:
-    """Remove old versions for ever."""
+    """Permanently delete old key versions."""
     name = checked_name(request.fields["name"])
     if "min_available_version" not in request.fields:
         raise BadRequest("missing min_available_version")
@@ -88,23 +88,26 @@ async def trim(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def read_keys_config(engine: TransitEngine, _request: Request) -> Response | None:
-    """What holds for all keys."""
+    """Return the settings that apply to all keys of the mount."""
     return Response(data={"disable_upsert": engine.config().disable_upsert})
 
 
 async def write_keys_config(engine: TransitEngine, request: Request) -> Response | None:
-    """Set what holds for all keys."""
+    """Update the settings that apply to all keys of the mount."""
     config = await CONFIG.change(engine, request, lambda before, request: updated(before or Config(), request))
     return Response(data={"disable_upsert": config.disable_upsert})
 
 
 async def read_cache(engine: TransitEngine, _request: Request) -> Response | None:
-    """The size that was set."""
+    """Return the configured cache size."""
     return Response(data={"size": engine.config().cache_size})
 
 
 async def write_cache(engine: TransitEngine, request: Request) -> Response | None:
-    """Keep a size for those who read it back. Every cached key is checked against the store when it is used."""
+    """Store the cache size, only so that clients can read it back.
+
+    Every cached key is validated against the store when it is used.
+    """
     size = int(request.get("size", 0))
     if size < 0 or 0 < size < CACHE_SIZE_MIN:
         raise BadRequest("size must be 0 or a value greater or equal to 10")

@@ -1,4 +1,4 @@
-"""Decrypting, and encrypting anew with the newest version."""
+"""Decryption, and rewrapping of ciphertexts with the latest key version."""
 
 from collections.abc import Callable
 from functools import cache, partial
@@ -58,7 +58,7 @@ class Sealed(Item, frozen=True, kw_only=True, gc=False):
 
 
 class Source(msgspec.Struct, frozen=True):
-    """The version that a ciphertext was made by, and its base64."""
+    """The key version that produced a ciphertext, and the ciphertext's base64 body."""
 
     key: Key
     version: KeyVersion
@@ -75,7 +75,7 @@ class Source(msgspec.Struct, frozen=True):
 
 
 def _version_to_open(engine: TransitEngine, key: Key, number: int) -> KeyVersion:
-    """A version whose ciphertexts may be decrypted. Raises BadRequest."""
+    """Return a key version if it is allowed to decrypt. Raises BadRequest."""
     if number > key.latest:
         raise BadRequest("invalid ciphertext: version is too new")
     if not record.is_readable(key, number):
@@ -84,7 +84,7 @@ def _version_to_open(engine: TransitEngine, key: Key, number: int) -> KeyVersion
 
 
 def _source_of(find: Callable[[int], KeyVersion], key: Key, item: Sealed) -> Source:
-    """Where a ciphertext comes from; `find` gives a version to open it with. Raises BadRequest."""
+    """Parse a ciphertext and look up its key version with `find`. Raises BadRequest."""
     if not item.ciphertext:
         raise BadRequest(_MISSING)
     if not key.kind.encrypts:
@@ -149,7 +149,7 @@ def _rewrapped(item: Sealed, ends: tuple[Source, Target]) -> Result:
 
 
 async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
-    """Encrypt ciphertexts anew; the caller never sees a plaintext."""
+    """Re-encrypt ciphertexts without revealing the plaintexts to the caller."""
     items = read_items(request, Sealed) if is_batch(request) else [_single(request)]
     items = inherit_fields(request, items, "decrypt_padding_scheme", "encrypt_padding_scheme")
     if not is_batch(request) and not items[0].ciphertext:

@@ -1,4 +1,4 @@
-"""Derives the key of a context from a key, and the nonce of a plaintext for convergent encryption."""
+"""Key derivation from a context, and nonce derivation from a plaintext for convergent encryption."""
 
 from typing import Final
 
@@ -9,19 +9,20 @@ from cryptography.hazmat.primitives.kdf import hkdf
 from strongroom_node.engines.transit.record import HKDF
 
 NONCE_KEY_BYTES: Final = 32
-"""What convergent encryption derives beyond the cipher's key: the key of the HMAC that makes nonces."""
+"""Size of the HMAC key for nonces, which convergent encryption derives in addition to the cipher key."""
 
 COUNTER_BYTES: Final = 32
-"""All that the counter function gives; a cipher with a shorter key takes the first bytes of it."""
+"""Output size of the counter KDF. A cipher with a shorter key uses the leading bytes."""
 
 _SHA256: Final = hashes.SHA256()
 _COUNTER_END: Final = (8 * COUNTER_BYTES).to_bytes(4, "big")
 
 
 def derive(kdf: str, secret: bytes, context: bytes, size: int) -> bytes:
-    """The `size` bytes of a context: HKDF (RFC 5869) without salt, or the one block of the older counter function.
+    """Derive `size` bytes for a context, with unsalted HKDF (RFC 5869) or one block of the legacy counter KDF.
 
-    The latter is NIST SP 800-108 with HMAC-SHA256, as Vault spells it: counter from 0, no label, no separator.
+    The counter KDF is Vault's variant of NIST SP 800-108 with HMAC-SHA256: the counter starts at 0, and there is no
+    label or separator.
     """
     if kdf == HKDF:
         return hkdf.HKDF(_SHA256, size, None, context).derive(secret)
@@ -29,18 +30,19 @@ def derive(kdf: str, secret: bytes, context: bytes, size: int) -> bytes:
 
 
 def convergent_nonce(secret: bytes, plaintext: bytes, associated: bytes, size: int) -> bytes:
-    """The nonce of a plaintext under one context's key.
+    """Derive the nonce for a plaintext from a context's nonce key.
 
-    Associated data must change the nonce too. Else one nonce would authenticate the same text with different associated
-    data, and two such tags give away the key that makes them (NIST SP 800-38D, appendix A). Without any it is
-    Vault's nonce; any nonce decrypts anywhere, because it travels with the ciphertext.
+    The nonce must also depend on the associated data. Otherwise one nonce would authenticate the same plaintext with
+    different associated data, and two such tags reveal the authentication key (NIST SP 800-38D, appendix A). Without
+    associated data the nonce equals Vault's. Decryption is compatible either way, because the nonce is part of the
+    ciphertext.
     """
     found = mac_sha256(secret, plaintext)
     return (mac_sha256(secret, found + associated) if associated else found)[:size]
 
 
 def mac_sha256(key: bytes, data: bytes) -> bytes:
-    """HMAC-SHA256."""
+    """Compute HMAC-SHA256."""
     made = HMAC(key, _SHA256)
     made.update(data)
     return made.finalize()

@@ -1,4 +1,4 @@
-"""Encrypting, with the key made on the way if it is not there yet, and data keys."""
+"""Encryption, which creates a missing key (upsert), and data key generation."""
 
 from functools import cache, partial
 from io import BytesIO
@@ -53,7 +53,7 @@ class Plain(Item, frozen=True, kw_only=True, gc=False):
 
 
 class Target(msgspec.Struct, frozen=True):
-    """The version that a request encrypts with, the beginning of what it makes, and where nonces come from."""
+    """The key version that a request encrypts with, its ciphertext prefix, and the source of nonces."""
 
     key: Key
     version: KeyVersion
@@ -69,13 +69,13 @@ class Target(msgspec.Struct, frozen=True):
 
 
 def target_of(engine: TransitEngine, key: Key, asked: int, random: Random = random_bytes) -> Target:
-    """The version that was asked for, or the newest for 0. Raises BadRequest."""
+    """Resolve the requested encryption version; 0 means the latest. Raises BadRequest."""
     number = record.version_to_encrypt(key, asked)
     return Target(key, engine.version(key, number), number, json_prefix(number), random)
 
 
 def encrypted(item: Plain, target: Target) -> Result:
-    """The result of one item. Raises BadRequest."""
+    """Encrypt one item and return its result. Raises BadRequest."""
     return target.sealed(
         decoded(item.plaintext),
         decoded(item.context) if item.context else b"",
@@ -100,7 +100,7 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
     )
     key = engine.key(fields["name"])
     if key is None:
-        decoded(item.plaintext)  # a key that is made for a request that fails would stay
+        decoded(item.plaintext)  # validate first, so that a failed request leaves no new key behind
         key = await _made_key(engine, request, has_context=bool(item.context))
     target = target_of(engine, record.check_usable(key), item.key_version)
     return Response(data=await run_one(engine, request, partial(encrypted, item, target), is_slow=False))
@@ -112,7 +112,7 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
     key = engine.key(request.fields["name"])
     if key is None:
         key = await _made_key(engine, request, has_context=bool(items[0].context))
-    # The kernel is asked once for the nonces of all: exactly as many, and none is read twice.
+    # Fetch exactly the nonces for the whole batch in one system call. No byte is read twice.
     random = BytesIO(random_bytes(len(items) * key.kind.nonce_bytes)).read
     find = cache(partial(target_of, engine, record.check_usable(key), random=random))
     results, failed = await run_many(
@@ -122,7 +122,7 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
 
 
 async def _made_key(engine: TransitEngine, request: Request, *, has_context: bool) -> Key:
-    """The key of a name that is not there yet. Raises BadRequest where none may be made, NotActive on a standby."""
+    """Create the missing key. Raise BadRequest if upsert is not allowed, or NotActive on a standby."""
     if engine.config().disable_upsert:
         raise BadRequest(NOT_FOUND)
     kind = _upsert_kind(request.get("type", KIND_DEFAULT))
@@ -143,12 +143,12 @@ def _upsert_kind(name: str) -> Kind:
 
 
 def exists(engine: TransitEngine, request: Request) -> bool:
-    """Whether the key is there: encrypting is an update then, else it creates the key."""
+    """Return whether the key exists, which decides whether encrypting is an update or a create operation."""
     return engine.key(request.fields["name"]) is not None
 
 
 async def data_key(engine: TransitEngine, request: Request) -> Response | None:
-    """A new key of the caller's, encrypted, and in the clear as well if the URL says so."""
+    """Generate a data key and return it encrypted, and also in plaintext if the URL requests that."""
     form = request.fields["plaintext"]
     if form not in {"plaintext", "wrapped"}:
         raise BadRequest("Invalid path, must be 'plaintext' or 'wrapped'")

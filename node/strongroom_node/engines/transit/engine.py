@@ -1,4 +1,4 @@
-"""One transit mount, and where it keeps what."""
+"""A transit mount and its storage layout."""
 
 from typing import Final
 
@@ -15,13 +15,13 @@ from strongroom_storage.transaction import Transaction
 
 VERSIONS: Final = "version/"
 DUE: Final = "due/"
-"""`due/<microseconds, 16 hexadecimal digits>/<name>`: when keys rotate by themselves, ordered by time."""
+"""Index of automatic rotations, ordered by time: `due/<microseconds, 16 hexadecimal digits>/<name>`."""
 
-_ID_CHARACTERS: Final = 20  # 119 bits: no two keys share a folder, not even one that is made anew under its old name.
+_ID_CHARACTERS: Final = 20  # 119 bits: no two keys share a prefix, even if one is recreated under the same name.
 
 
 def _follow(tx: Transaction, name: str, before: Key | None, after: Key | None) -> None:
-    """Move a key's place in the index of what is due; remove the versions of one that is deleted."""
+    """Update a key's entry in the rotation index, and delete its versions if the key is deleted."""
     due, will_be_due = (0 if key is None else key.due_at() for key in (before, after))
     if due != will_be_due:
         if due:
@@ -40,54 +40,54 @@ class TransitEngine(Engine):
     """A transit mount. A key is a record at `key/<name>`, and one for each version at `version/<id>/<number>`."""
 
     def now(self) -> int:
-        """Microseconds since the epoch."""
+        """Return the current time in microseconds since the epoch."""
         return micros(self.system.now())
 
     def config(self) -> Config:
-        """The mount's configuration."""
+        """Return the mount's configuration."""
         return CONFIG.get(self.view) or Config()
 
     def key(self, name: str) -> Key | None:
-        """A key's record."""
+        """Return a key's record, or None if the key does not exist."""
         return KEYS.get(self.view, name)
 
     def usable(self, name: str, missing: str) -> Key:
-        """A key that is there and not soft-deleted. Raises BadRequest."""
+        """Return a key. Raise BadRequest if it is soft-deleted, or with the message `missing` if it does not exist."""
         key = self.key(name)
         if key is None:
             raise BadRequest(missing)
         return record.check_usable(key)
 
     def version(self, key: Key, number: int) -> KeyVersion:
-        """The material of a version that the key's record names. Raises BadRequest if it was trimmed meanwhile."""
+        """Return the cached material of a key version. Raise BadRequest if it has since been trimmed."""
         found = self.view.get_checked(f"{VERSIONS}{key.id}/{number}", versions.open_version)
         if found is None:
             raise BadRequest("no such key version")
         return found
 
     def stored(self, key: Key, number: int) -> Stored:
-        """The record of a version, for those who look through many: what they read is not kept in others' place."""
+        """Read a version's record without caching it, so that a scan of many versions evicts nothing."""
         return _decoded(self.view.get(f"{VERSIONS}{key.id}/{number}"))
 
     async def generate(self, kind: Kind, key_size: int = 0) -> Stored:
-        """New material, off the event loop if it takes long."""
+        """Generate key material, off the event loop for RSA."""
         if kind.family is Family.RSA:
             return await self.system.run_long(versions.generate, kind, key_size)
         return versions.generate(kind, key_size)
 
     def require_active(self) -> None:
-        """Raise NotActive on a node that may not write, before anything that takes long or cannot be repeated."""
+        """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""
         with self.view.transaction():
             pass
 
 
 def new_id() -> str:
-    """The name of a new key's folder."""
+    """Generate the ID of a new key, which is the storage prefix of its versions."""
     return random_base62(_ID_CHARACTERS)
 
 
 def tx_stored(tx: Transaction, key: Key, number: int) -> Stored:
-    """The record of a version as a transaction sees it. Raises BadRequest."""
+    """Read a version's record within a transaction. Raises BadRequest."""
     return _decoded(tx.get(f"{VERSIONS}{key.id}/{number}"))
 
 
@@ -103,23 +103,23 @@ def put_version(tx: Transaction, key: Key, number: int, stored: Stored) -> None:
 
 
 def put_new_version(tx: Transaction, name: str, before: Key | None, after: Key, stored: Stored) -> None:
-    """Write a key that has one more version, and that version."""
+    """Write the updated key record together with its new latest version."""
     KEYS.put(tx, name, before, after)
     put_version(tx, after, after.latest, stored)
 
 
 def delete_versions(tx: Transaction, key: Key, numbers: range) -> None:
-    """Remove the material of versions."""
+    """Delete the material of the given versions."""
     for number in numbers:
         tx.delete(f"{VERSIONS}{key.id}/{number}")
 
 
 def due_path(at: int, name: str) -> str:
-    """Where a key stands in the index of what is due."""
+    """Return the path of a key's entry in the rotation index."""
     return f"{DUE}{at:016x}/{name}"
 
 
 def parse_due(path: str) -> tuple[int, str]:
-    """Time and name of an entry, from its path below `due/`."""
+    """Parse a path relative to `due/` into the rotation time and the key name."""
     at, _, name = path.partition("/")
     return int(at, 16), name

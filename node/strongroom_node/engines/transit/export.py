@@ -1,4 +1,4 @@
-"""Exports keys in plaintext, if their configuration allows it."""
+"""Plaintext export of keys whose configuration allows it."""
 
 import re
 from typing import Final, cast
@@ -25,7 +25,7 @@ _PUBLIC_TYPES: Final = frozenset({"public-key", "certificate-chain"})
 
 
 def asked_versions(key: Key, text: str | None) -> list[int]:
-    """The versions that a URL names: one, `latest`, or without a word all that may be read. Raises BadRequest."""
+    """Return the versions that a URL selects: one number, `latest`, or by default all readable. Raises BadRequest."""
     if text is None:
         return list(range(max(key.first, key.min_decryption), key.latest + 1))
     if text == "latest":
@@ -54,7 +54,7 @@ def _check_type(key: Key, wanted: str) -> None:
 
 
 def _exported(stored: Stored, wanted: str, family: Family) -> str:
-    """One version in the form of an export type; nothing for a private half that is elsewhere."""
+    """Format one version for an export type. A missing private key gives an empty string."""
     if wanted == "hmac-key":
         return encode_base64(stored.mac)
     if wanted == "public-key":
@@ -67,7 +67,7 @@ def _exported(stored: Stored, wanted: str, family: Family) -> str:
 
 
 def _traditional(der: bytes) -> str:
-    """PKCS#1 or SEC 1 in PEM, as OpenSSL and Go name and write them."""
+    """Convert a private key to PKCS#1 or SEC 1 PEM, with the labels that OpenSSL and Go use."""
     return (
         load_private(der)
         .private_bytes(
@@ -79,12 +79,12 @@ def _traditional(der: bytes) -> str:
 
 
 def _exported_all(stored: list[Stored], wanted: str, family: Family) -> list[str]:
-    """All of them: up to 200 us each, so this is not for the event loop."""
+    """Format all versions. Each takes up to 200 us, so do not call this on the event loop."""
     return [_exported(one, wanted, family) for one in stored]
 
 
 async def export(engine: TransitEngine, request: Request) -> Response | None:
-    """The keys of one or all versions."""
+    """Export one or all versions of a key."""
     name, wanted = request.fields["name"], request.fields["type"]
     key = engine.key(name)
     if key is None:

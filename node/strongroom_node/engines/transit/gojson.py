@@ -1,7 +1,7 @@
-"""Vault's form of a backup: the JSON of a Go program, with the numbers of keys as numbers. Written and read here only.
+"""Vault's backup format: Go's JSON, with key components as JSON numbers. No other module knows the format.
 
-What is read may have been written by anybody: nothing is used before it was checked, and every key is put together
-from its numbers by the library, which refuses those that do not fit.
+A backup is untrusted input. Every value is validated before use, and the library rebuilds every key from its components
+and rejects inconsistent ones.
 """
 
 import json
@@ -32,7 +32,7 @@ from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 
 _NANOSECONDS: Final = 1_000_000_000
 _KDFS: Final = (COUNTER, HKDF)
-"""By their numbers."""
+"""Indexed by the KDF's number in a backup."""
 
 _NEVER: Final = "0001-01-01T00:00:00Z"
 _NUMBERS: Final = ("ec_x", "ec_y", "ec_d", "rsa_key", "rsa_public_key")
@@ -47,17 +47,17 @@ _NOTHING: Final[dict[str, Any]] = {
     "certificate_chain": None,
 }
 _UNREADABLE: Final = (*UNREADABLE, LookupError, AttributeError, ArithmeticError, RecursionError)
-"""What comes of a document that is not what it should be, or of numbers that are no key."""
+"""Errors raised by a malformed document or by invalid key components."""
 
 _CONVERGENT: Final = 3
-"""The one algorithm that we know; a key's own number is then -1, for what each version says."""
+"""The only supported convergent encryption version. The key's own field is then -1: each version has its own."""
 
 
 # --- writing
 
 
 def write(name: str, key: Key, stored: list[Stored]) -> bytes:
-    """The backup of a key and all its versions, oldest first."""
+    """Serialize a key and all its versions, oldest first, as a backup."""
     entries = [_entry(key, key.first + at, one) for at, one in enumerate(stored)]
     readable = range(max(key.first, key.min_decryption), key.latest + 1)
     policy: dict[str, Any] = {
@@ -87,7 +87,7 @@ def write(name: str, key: Key, stored: list[Stored]) -> bytes:
         "AllowImportedKeyRotation": key.allow_rotation,
         "soft_deleted": key.soft_deleted,
     }
-    # The archive is an array by version number, from 0 until a trim.
+    # The archive is indexed by version number and starts at 0 until the first trim.
     archive = entries if key.available else [_NOTHING, *entries]
     return json.dumps({"policy": policy, "archived_keys": {"keys": archive}}).encode()
 
@@ -144,7 +144,7 @@ def _rsa_numbers(stored: Stored) -> dict[str, Any]:
 
 
 def read(text: bytes) -> tuple[str, Key, list[Stored]]:
-    """Name, record (with an empty id) and versions of a backup. Raises BadRequest for anything that is not one."""
+    """Parse a backup into its name, key record (with an empty ID) and versions. Raise BadRequest if it is invalid."""
     try:
         document = json.loads(text)
         policy, archive = document["policy"], document["archived_keys"]["keys"]
@@ -152,7 +152,7 @@ def read(text: bytes) -> tuple[str, Key, list[Stored]]:
     except BadRequest:
         raise
     except _UNREADABLE as error:
-        # The message of an error may hold a part of the key.
+        # The error's message could contain key material.
         raise BadRequest(f"the backup cannot be read: {type(error).__name__}") from None
 
 
@@ -202,7 +202,7 @@ def _read(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, K
 
 
 def _entry_of(policy: dict[str, Any], archive: list[dict[str, Any]], start: int, number: int) -> dict[str, Any]:
-    """One version: from the archive, which has all of them, or from the keys in use."""
+    """Return a version's entry from the keys in use, or else from the archive, which has all versions."""
     at = number - start
     entry = archive[at] if 0 <= at < len(archive) else None
     found = policy["keys"].get(str(number)) or entry
@@ -317,14 +317,14 @@ def _bool(policy: dict[str, Any], name: str) -> bool:
 
 
 def _time(entry: dict[str, Any]) -> int:
-    """When a version was made: to the microsecond if the text says so."""
+    """Return a version's creation time in microseconds, at full precision if the entry has it."""
     seconds = _int(entry.get("creation_time", 0))
     found = _read_time(str(entry.get("time", "")))
     return found if found // MICROSECONDS == seconds else max(0, min(seconds, 1 << 40)) * MICROSECONDS
 
 
 def _read_time(text: str) -> int:
-    """Microseconds of an RFC 3339 time, 0 for none; Go writes nine digits after the point."""
+    """Parse an RFC 3339 time into microseconds, or 0 if it is invalid. Go writes nine fractional digits."""
     whole, point, rest = text.removesuffix("Z").partition(".")
     try:
         moment = datetime.fromisoformat(whole).replace(tzinfo=UTC)

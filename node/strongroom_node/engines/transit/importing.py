@@ -1,4 +1,4 @@
-"""Keys that were made elsewhere: imported whole or as their public half, or agreed on with somebody (ECDH)."""
+"""Import of external keys or public keys, and key derivation by ECDH key agreement."""
 
 from functools import partial
 from typing import Any, Final, cast
@@ -36,7 +36,7 @@ _NOT_IMPORTED: Final = "the import_version endpoint can only be used with an imp
 
 
 async def _brought(engine: TransitEngine, request: Request, kind: Kind) -> Stored:
-    """The version that a request brings, wrapped or as a public half. Raises BadRequest."""
+    """Read the key version from a request, given as a wrapped key or a public key. Raises BadRequest."""
     public = request.get("public_key", "")
     if not request.has("ciphertext"):
         return read_public(kind, public)
@@ -52,7 +52,7 @@ async def _brought(engine: TransitEngine, request: Request, kind: Kind) -> Store
 
 
 async def import_key(engine: TransitEngine, request: Request) -> Response | None:
-    """Make a key of one that was made elsewhere."""
+    """Create a key from imported key material."""
     name = checked_name(request.fields["name"])
     kind = kind_named(request.get("type", KIND_DEFAULT))
     derived = request.get("derived", False)
@@ -74,7 +74,7 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         type=kind.name,
         created=(engine.now(),),
         derived=derived,
-        # Vault derives the keys of imported ciphers with its older function: what it encrypted must open here.
+        # Vault uses its legacy KDF for imported symmetric keys, and its ciphertexts must decrypt here.
         kdf=COUNTER if derived and kind.family is Family.AEAD else HKDF,
         exportable=request.get("exportable", False),
         plaintext_backup=request.get("allow_plaintext_backup", False),
@@ -96,7 +96,7 @@ async def _put_first(engine: TransitEngine, name: str, key: Key, stored: Stored)
 
 
 async def import_version(engine: TransitEngine, request: Request) -> Response | None:
-    """Add a version that was made elsewhere, or the private half of one whose public half is here."""
+    """Import a new key version, or the private key of a version that has only a public key."""
     name = checked_name(request.fields["name"])
     key = engine.key(name)
     if key is None:
@@ -114,9 +114,9 @@ async def import_version(engine: TransitEngine, request: Request) -> Response | 
 
 
 async def _extend(engine: TransitEngine, name: str, key: Key, stored: Stored) -> None:
-    """Add a version to an imported key, if it is still the one that was looked at.
+    """Add a version to an imported key, unless the key has been replaced since it was read.
 
-    A private half whose public one is the newest version is no other version.
+    A private key that matches a public-only latest version completes that version instead of adding one.
     """
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
@@ -133,7 +133,7 @@ async def _extend(engine: TransitEngine, name: str, key: Key, stored: Stored) ->
 
 
 async def _complete(engine: TransitEngine, name: str, key: Key, number: int, brought: Stored) -> None:
-    """Put the private half to a public one. The HMAC key and the certificates stay."""
+    """Add the private key to a public-only version, keeping its HMAC key and certificates."""
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None or before.id != key.id or not before.first <= number <= before.latest:
@@ -148,7 +148,10 @@ async def _complete(engine: TransitEngine, name: str, key: Key, number: int, bro
 
 
 async def derive_key(engine: TransitEngine, request: Request) -> Response | None:
-    """Make a cipher's key of what a key of ours and somebody's public key agree on, known to both holders."""
+    """Derive a symmetric key by ECDH between a key of this mount and a peer's public key.
+
+    The peer can derive the same key.
+    """
     name, fields = checked_name(request.fields["name"]), request.fields
     if not (peer_text := fields.get("peer_public_key", "")):
         raise BadRequest("peer public key not provided")

@@ -1,4 +1,4 @@
-"""Keys: made, read, listed, deleted, put aside and brought back."""
+"""Key management: create, read, list, delete, soft-delete and restore."""
 
 from dataclasses import dataclass
 from typing import Any, Final
@@ -32,7 +32,7 @@ CONTEXT_INVALID: Final = "failed to base64-decode context: "
 
 @dataclass(frozen=True, slots=True)
 class Wishes:
-    """What a new key is to be."""
+    """The requested settings of a new key."""
 
     kind: Kind
     derived: bool = False
@@ -43,7 +43,7 @@ class Wishes:
     key_size: int = 0
 
     def checked(self) -> "Wishes":
-        """The same wishes. Raises BadRequest for those that do not fit together."""
+        """Validate the settings and return them. Raise BadRequest if they conflict."""
         kind = self.kind
         if self.convergent and not self.derived:
             raise BadRequest("convergent encryption requires derivation to be enabled")
@@ -59,7 +59,7 @@ class Wishes:
         return self
 
     def key(self, now: int) -> Key:
-        """The record of a key with its first version."""
+        """Build the record of a new key with one version."""
         return Key(
             id=new_id(),
             type=self.kind.name,
@@ -74,7 +74,7 @@ class Wishes:
 
 
 def kind_named(name: str) -> Kind:
-    """The type of that name. Raises BadRequest."""
+    """Return the key type with this name. Raises BadRequest."""
     kind = KINDS.get(name)
     if kind is None:
         raise BadRequest(f"unknown key type {name[:32]}")
@@ -82,7 +82,7 @@ def kind_named(name: str) -> Kind:
 
 
 async def make_key(engine: TransitEngine, name: str, wishes: Wishes) -> Key:
-    """A key of that name: the one that is there, or a new one. Raises NotActive before it makes one."""
+    """Create a key, or return the existing key of that name. On a standby, raise NotActive before generating it."""
     engine.require_active()
     stored = await engine.generate(wishes.kind, wishes.key_size)
     with engine.view.transaction() as tx:
@@ -91,13 +91,13 @@ async def make_key(engine: TransitEngine, name: str, wishes: Wishes) -> Key:
             key = wishes.key(engine.now())
             put_new_version(tx, name, None, key, stored)
         else:
-            KEYS.put(tx, name, key, key)  # of another request, and maybe not durable yet: what it encrypts must last
+            KEYS.put(tx, name, key, key)  # a concurrent request created it; it must be durable before it is used
     await tx.commit()
     return key
 
 
 def describe(engine: TransitEngine, name: str, key: Key, context: bytes = b"") -> dict[str, Any]:
-    """A key as answers show it. A context shows the public keys that it derives."""
+    """Describe a key for a response. For a derived key, show the public keys derived from `context`."""
     kind = key.kind
     data: dict[str, Any] = {
         "name": name,
@@ -154,7 +154,7 @@ def _describe_version(engine: TransitEngine, key: Key, number: int, context: byt
 
 
 async def read(engine: TransitEngine, request: Request) -> Response | None:
-    """The settings and versions of a key."""
+    """Return the settings and versions of a key."""
     context = decoded(request.get("context"), CONTEXT_INVALID)
     name = request.fields["name"]
     key = engine.key(name)
@@ -162,7 +162,7 @@ async def read(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def create(engine: TransitEngine, request: Request) -> Response | None:
-    """Make a key. One that is there is left alone and described."""
+    """Create a key. An existing key is left unchanged and described with a warning."""
     name = checked_name(request.fields["name"])
     wishes = Wishes(
         kind_named(request.get("type", KIND_DEFAULT)),
@@ -182,7 +182,7 @@ async def create(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def delete(engine: TransitEngine, request: Request) -> Response | None:
-    """Remove a key for ever, if its configuration allows it."""
+    """Permanently delete a key, if its configuration allows it."""
     name = request.fields["name"]
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, checked_name(name))
@@ -196,12 +196,12 @@ async def delete(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def soft_delete(engine: TransitEngine, request: Request) -> Response | None:
-    """Refuse to use a key until it is brought back."""
+    """Soft-delete a key, which makes it unusable until it is restored."""
     return await _put_aside(engine, request, True, "key was already marked as soft deleted")
 
 
 async def restore_soft_deleted(engine: TransitEngine, request: Request) -> Response | None:
-    """Bring a key back into use."""
+    """Restore a soft-deleted key."""
     return await _put_aside(engine, request, False, "key was already restored")
 
 

@@ -1,4 +1,4 @@
-"""The types of keys: what each is made of and what it can do."""
+"""Key types, with their parameters and capabilities."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -15,14 +15,14 @@ class AEADCipher(Protocol):
     """An authenticated cipher with its key."""
 
     def encrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None, /) -> bytes:
-        """Ciphertext and tag."""
+        """Return the ciphertext followed by the tag."""
 
     def decrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None, /) -> bytes:
-        """The plaintext. Raises InvalidTag."""
+        """Return the plaintext. Raises InvalidTag."""
 
 
 class Family(StrEnum):
-    """What several types share."""
+    """The algorithm family of a key type."""
 
     AEAD = "aead"
     ECDSA = "ecdsa"
@@ -33,11 +33,11 @@ class Family(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """One type of key.
+    """A key type.
 
-    `number` is the type in backups; `label` the name that its versions show; `key_bytes` and `nonce_bytes` those of a
-    cipher; `bits` an RSA modulus, else 0. `is_slow` marks elliptic curves whose signatures take longer than the event
-    loop can spare (330 us and more, against 30 us for P-256).
+    `number` identifies the type in backups, and `label` is the name shown for its versions. `key_bytes` and
+    `nonce_bytes` apply to ciphers. `bits` is the size of an RSA modulus, otherwise 0. `is_slow` marks elliptic curves
+    whose signatures are too slow for the event loop (330 us or more, compared with 30 us for P-256).
     """
 
     name: str
@@ -53,13 +53,13 @@ class Kind:
     encrypts: bool = False
     """True if keys of this type encrypt and decrypt."""
     signs: bool = False
-    """True if keys of this type sign and verify, which is also: if they have a public half."""
+    """True if keys of this type sign and verify. Exactly these types have a public key."""
     derives: bool = False
-    """True if a context may make another key of one."""
+    """True if keys of this type support derivation from a context."""
 
     @property
     def is_rsa(self) -> bool:
-        """True for RSA, whose private half takes longer than the event loop can spare."""
+        """Return whether this is an RSA type, whose private key operations are too slow for the event loop."""
         return self.bits > 0
 
 
@@ -105,7 +105,7 @@ KINDS_BY_NUMBER: Final[dict[int, Kind]] = {kind.number: kind for kind in KINDS.v
 KIND_DEFAULT: Final = "aes256-gcm96"
 
 HMAC_KEY_BYTES: Final = 32
-"""Of the HMAC key that every version of every other type has beside its own."""
+"""Size of the additional HMAC key in every version of a key whose type is not `hmac`."""
 HMAC_KEY_BYTES_MIN: Final = 32
 HMAC_KEY_BYTES_MAX: Final = 512
 """Vault's bounds for keys of the type `hmac`."""

@@ -1,4 +1,4 @@
-"""HMACs of data: every version of every key has a key for them."""
+"""HMAC generation and verification. Every version of every key has an HMAC key."""
 
 import hmac
 from functools import partial
@@ -36,13 +36,13 @@ _MISSING: Final = "missing input for HMAC"
 
 
 class ToMAC(Item, frozen=True, kw_only=True, gc=False):
-    """One input."""
+    """One input to compute an HMAC for."""
 
     input: str | None = None
 
 
 def mac_algorithm(request: Request, *names: str) -> str:
-    """The hash that is asked for: by the URL, by a field of one of these names, or else SHA-256. Raises BadRequest."""
+    """Return the hash named by the URL, a field in `names` or `algorithm`; SHA-256 by default. Raises BadRequest."""
     given = (request.fields.get(name) for name in ("urlalgorithm", *names, "algorithm"))
     name = next((text for text in given if text), HASH_DEFAULT)
     if name not in HASHES:
@@ -60,7 +60,7 @@ def _compared(version: KeyVersion, algorithm: str, text: str | None, body: str) 
 
 
 def prepare_verify_mac(engine: TransitEngine, key: Key, algorithm: str, text: str | None, given: str) -> Job:
-    """The job that compares an HMAC with the input's own, in constant time. Raises BadRequest."""
+    """Return a job that verifies an HMAC against the input in constant time. Raises BadRequest."""
     if not given.startswith("vault:v"):
         raise BadRequest("invalid HMAC to verify: no prefix")
     number, body = split(given, "HMAC")
@@ -72,7 +72,7 @@ def prepare_verify_mac(engine: TransitEngine, key: Key, algorithm: str, text: st
 
 
 async def make(engine: TransitEngine, request: Request) -> Response | None:
-    """Make the HMAC of one input or a batch."""
+    """Generate the HMAC of one input or a batch."""
     algorithm = mac_algorithm(request)
     key = engine.usable(request.fields["name"], NOT_FOUND)
     number = record.version_to_mac(key, int(request.get("key_version", 0)))

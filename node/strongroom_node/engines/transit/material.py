@@ -1,7 +1,7 @@
-"""The material of one version of a key: its stored form, and the objects that use it.
+"""The material of a key version: its stored form, and the objects that use it.
 
-What `versions.open_version` makes is kept between requests (`view.get_checked`), with ciphers and loaded keys inside.
-Nothing here prints what it holds.
+The objects that `versions.open_version` returns are cached between requests (`view.get_checked`), together with their
+ciphers and loaded keys. None of them shows key material in its `repr`.
 """
 
 from collections.abc import Callable
@@ -28,11 +28,11 @@ Random = Callable[[int], bytes]
 
 
 class Stored(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A version's record.
+    """The stored record of a key version.
 
-    `secret` is the key itself: raw for ciphers and HMAC, seed and public key (64 bytes) for Ed25519, PKCS#8 for RSA and
-    ECDSA, empty where only the public half was imported. `public` is a SubjectPublicKeyInfo in DER; `mac` the HMAC
-    key; `chain` certificates in DER.
+    `secret` is the key itself: raw bytes for ciphers and HMAC, seed and public key (64 bytes) for Ed25519, and PKCS#8
+    for RSA and ECDSA. It is empty if only the public key was imported. `public` is a DER SubjectPublicKeyInfo, `mac` is
+    the HMAC key, and `chain` holds DER certificates.
     """
 
     type: str
@@ -42,12 +42,12 @@ class Stored(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     chain: tuple[bytes, ...] = ()
 
     def __repr__(self) -> str:
-        """Without the keys."""
+        """Omit the key material."""
         return f"<Stored version of type {self.type}>"
 
 
 class KeyVersion:
-    """One version, ready to be used. Every version of every type makes HMACs."""
+    """A loaded key version. Versions of all key types can compute HMACs."""
 
     __slots__ = ("_macs", "kind", "stored")
 
@@ -57,7 +57,7 @@ class KeyVersion:
         self._macs: dict[str, HMAC] = {}
 
     def mac(self, algorithm: str, data: bytes) -> bytes:
-        """The HMAC of data; `algorithm` is a name in `HASHES`."""
+        """Compute the HMAC of the data. `algorithm` is a name in `HASHES`."""
         made = self._macs.get(algorithm)
         if made is None:
             made = self._macs[algorithm] = HMAC(self.stored.mac, HASHES[algorithm])
@@ -73,18 +73,19 @@ class KeyVersion:
         associated: bytes,  # noqa: ARG002
         random: Random = random_bytes,  # noqa: ARG002
     ) -> bytes:
-        """Encrypt. `key` tells whether and how the context counts. Raises BadRequest for what cannot be.
+        """Encrypt a plaintext. Raise BadRequest if the key type or the input does not allow it.
 
-        `random` gives as many bytes as it is asked for, and none twice.
+        `key` determines whether and how the context is used. `random` must return the requested number of bytes and
+        never reuse them.
         """
         raise BadRequest(f"message encryption not supported for key type {key.type}")
 
     def open(self, key: Key, blob: bytes, context: bytes, associated: bytes) -> bytes:  # noqa: ARG002
-        """Decrypt what `seal` made. Raises BadRequest if it is not that."""
+        """Decrypt the output of `seal`. Raise BadRequest for any other input."""
         raise BadRequest(f"message decryption not supported for key type {key.type}")
 
     def with_padding(self, scheme: str) -> "KeyVersion":  # noqa: ARG002  -- only RSA has a padding scheme
-        """Return this version as it encrypts and decrypts with a padding scheme. Raises BadRequest."""
+        """Return a view of this version that uses a padding scheme. Raises BadRequest."""
         return self
 
 
@@ -106,7 +107,7 @@ class CipherVersion(KeyVersion):
     def seal(
         self, key: Key, plaintext: bytes, context: bytes, associated: bytes, random: Random = random_bytes
     ) -> bytes:
-        """Nonce, ciphertext and tag."""
+        """Encrypt a plaintext and return the nonce, ciphertext and tag, concatenated."""
         size = self.kind.nonce_bytes
         cipher = self._cipher
         if not key.derived:
@@ -118,10 +119,10 @@ class CipherVersion(KeyVersion):
         else:
             cipher = self._cipher_of(self._derive(key, context))
             nonce = random(size)
-        return nonce + cipher.encrypt(nonce, plaintext, associated or None)  # None is the same, and an eighth quicker
+        return nonce + cipher.encrypt(nonce, plaintext, associated or None)  # None equals b"" and is 1/8 faster
 
     def open(self, key: Key, blob: bytes, context: bytes, associated: bytes) -> bytes:
-        """The plaintext."""
+        """Authenticate and decrypt a ciphertext."""
         size = self.kind.nonce_bytes
         if len(blob) < size + _TAG_BYTES:
             raise BadRequest("invalid ciphertext length")

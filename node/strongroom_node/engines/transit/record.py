@@ -1,7 +1,7 @@
-"""The record of a key, and every change that it may undergo. No clock, no store.
+"""The key record and its state transitions, without access to the clock or the store.
 
-A key's record holds its settings and when its versions were made; each version's material is a record of its own, so
-that rotating a key writes no other version's, however many there are.
+A key's record holds its settings and the creation times of its versions. Each version's material is a separate record,
+so rotation does not rewrite the existing versions, however many there are.
 """
 
 from typing import Any, Final
@@ -14,21 +14,21 @@ from strongroom_node.sdk.timestamps import MICROSECONDS
 
 HKDF: Final = "hkdf_sha256"
 COUNTER: Final = "hmac-sha256-counter"
-"""What Vault derives keys with that were imported as derived, and once did with all of them."""
+"""Vault's legacy KDF, which it still uses for derived keys that were imported."""
 
 VERSIONS_MAX: Final = 10_000
-"""Versions one key may hold: more than a year of hourly rotation. Reading a key costs up to 5 us for each."""
+"""Maximum versions per key: more than a year of hourly rotation. Reading a key costs up to 5 us per version."""
 
 NUMBER_MAX: Final = 999_999_999
-"""The largest number of a version; only a backup could bring one that is larger."""
+"""The highest allowed version number. Only a backup could contain a higher one."""
 
 AUTO_ROTATE_SECONDS_MIN: Final = 3600
 
 
 class Stamp(msgspec.Struct, frozen=True, array_like=True):
-    """When a key was backed up or restored (microseconds), and its newest version then.
+    """The time of a backup or restore in microseconds, and the key's latest version at that time.
 
-    Stored as an array, without names: new fields come last, with a default.
+    Stored as an array without field names: add new fields last, with a default.
     """
 
     time: int
@@ -36,10 +36,11 @@ class Stamp(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A key's record.
+    """The stored record of a key.
 
-    `id` names the folder of its versions. `created` has the times (microseconds) of all versions that are kept, from
-    `first` to `latest` without a gap. `available` is what Vault calls `min_available_version`: 0 until the first trim.
+    `id` is the storage prefix of its versions. `created` holds the creation times, in microseconds, of all retained
+    versions from `first` to `latest` without gaps. `available` is Vault's `min_available_version`, which is 0 until the
+    first trim.
     """
 
     id: str
@@ -64,32 +65,32 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def kind(self) -> Kind:
-        """The type."""
+        """Return the key type."""
         return KINDS[self.type]
 
     @property
     def first(self) -> int:
-        """Number of the oldest version that is kept."""
+        """Return the number of the oldest retained version."""
         return self.available or 1
 
     @property
     def latest(self) -> int:
-        """Number of the newest version."""
+        """Return the number of the latest version."""
         return self.first + len(self.created) - 1
 
     def created_at(self, number: int) -> int:
-        """When a version was made, microseconds."""
+        """Return a version's creation time in microseconds."""
         return self.created[number - self.first]
 
     def due_at(self) -> int:
-        """When the key rotates by itself (microseconds); 0 for never."""
+        """Return the time of the next automatic rotation in microseconds, or 0 for never."""
         if not self.auto_rotate or self.soft_deleted or (self.imported and not self.allow_rotation):
             return 0
         return self.created[-1] + self.auto_rotate * MICROSECONDS
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A mount's configuration. `cache_size` is kept for those who read it back; our caches have their own bound."""
+    """A mount's configuration. `cache_size` is stored only to be read back; the caches have their own limit."""
 
     disable_upsert: bool = False
     cache_size: int = 0
@@ -99,19 +100,19 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def check_usable(key: Key) -> Key:
-    """The same key, if it may be used. Raises BadRequest."""
+    """Return the key, or raise BadRequest if it is soft-deleted."""
     if key.soft_deleted:
         raise BadRequest("refusing to use soft-deleted key")
     return key
 
 
 def version_to_encrypt(key: Key, asked: int) -> int:
-    """The version that encrypts: the one asked for, or the newest for 0. Raises BadRequest."""
+    """Validate and return the requested encryption version; 0 means the latest. Raises BadRequest."""
     return _version_to_write(key, asked, "encryption")
 
 
 def version_to_sign(key: Key, asked: int) -> int:
-    """The version that signs: the one asked for, or the newest for 0. Raises BadRequest."""
+    """Validate and return the requested signing version; 0 means the latest. Raises BadRequest."""
     return _version_to_write(key, asked, "signing")
 
 
@@ -125,12 +126,12 @@ def _version_to_write(key: Key, asked: int, purpose: str) -> int:
     if asked < key.min_encryption:
         raise BadRequest(f"requested version for {purpose} is less than the minimum encryption key version")
     if asked < key.min_decryption:
-        raise BadRequest("no such key version")  # nobody could read what it would make
+        raise BadRequest("no such key version")  # its output could not be decrypted or verified
     return asked
 
 
 def version_to_mac(key: Key, asked: int) -> int:
-    """The version that makes an HMAC: the one asked for, or the newest for 0. Raises BadRequest."""
+    """Validate and return the requested HMAC version; 0 means the latest. Raises BadRequest."""
     if asked == 0:
         return key.latest
     if asked < 0:
@@ -145,7 +146,7 @@ def version_to_mac(key: Key, asked: int) -> int:
 
 
 def is_readable(key: Key, number: int) -> bool:
-    """True if what this version made may be decrypted or verified."""
+    """Return whether this version may be used to decrypt or verify."""
     return max(key.min_decryption, key.first) <= number <= key.latest
 
 
@@ -153,23 +154,23 @@ def is_readable(key: Key, number: int) -> bool:
 
 
 def rotated(key: Key, now: int) -> Key:
-    """The key with one more version. A key that was imported counts as our own from then on, as in Vault."""
+    """Return the rotated key record. As in Vault, a rotated key no longer counts as imported."""
     if key.imported and not key.allow_rotation:
         raise BadRequest("imported key does not allow rotation within Vault")
     return msgspec.structs.replace(extended(key, now), imported=False)
 
 
 def extended(key: Key, now: int) -> Key:
-    """The key with room for one more version. Raises BadRequest if it has too many."""
+    """Return the key record with one more version. Raise BadRequest if it already has the maximum."""
     if len(key.created) >= VERSIONS_MAX:
         raise BadRequest(f"the key has {VERSIONS_MAX} versions; trim it first")
     return msgspec.structs.replace(key, created=(*key.created, now))
 
 
 def configured(key: Key, changes: dict[str, Any]) -> Key:
-    """The key with other settings. Raises BadRequest for minimums that do not fit together.
+    """Return the key record with changed settings. Raise BadRequest if the minimum versions are inconsistent.
 
-    `exportable` and `plaintext_backup` are never taken back: who had the permission may have used it.
+    `exportable` and `plaintext_backup` can never be disabled again, because the key may already have been exported.
     """
     kept = {name: True for name in ("exportable", "plaintext_backup") if getattr(key, name)}
     changed: Key = msgspec.structs.replace(key, **(changes | kept))
@@ -190,7 +191,7 @@ def configured(key: Key, changes: dict[str, Any]) -> Key:
 
 
 def trimmed(key: Key, number: int) -> tuple[Key, range]:
-    """The key without the versions below a number, and their numbers. Raises BadRequest."""
+    """Return the key record without the versions below `number`, and the removed numbers. Raises BadRequest."""
     if number < key.available:
         raise BadRequest("minimum available version cannot be decremented")
     if key.min_encryption == 0:
@@ -208,7 +209,7 @@ def trimmed(key: Key, number: int) -> tuple[Key, range]:
 
 
 def auto_rotation(seconds: float) -> int:
-    """A rotation period in whole seconds. Raises BadRequest."""
+    """Validate a rotation period and return it in whole seconds. Raises BadRequest."""
     if seconds and seconds < AUTO_ROTATE_SECONDS_MIN:
         raise BadRequest("auto rotate period must be 0 to disable or at least an hour")
     return int(seconds)

@@ -9,13 +9,13 @@ from strongroom_node.engines.transit.engine import DUE, KEYS, TransitEngine, due
 from strongroom_node.sdk.errors import RequestError
 
 PAGE: Final = 64
-"""Entries that are looked at together."""
+"""Number of index entries read at a time."""
 
 _log = structlog.get_logger("transit")
 
 
 async def rotate_due(engine: TransitEngine) -> None:
-    """Rotate every key whose time has come. A key that cannot be rotated does not keep the others from it."""
+    """Rotate every key that is due. A key that fails to rotate does not block the others."""
     now = engine.now()
     after = ""
     while True:
@@ -31,12 +31,12 @@ async def rotate_due(engine: TransitEngine) -> None:
 
 
 async def _rotate(engine: TransitEngine, at: int, name: str) -> None:
-    """Rotate one key if the index is right about it; take the entry away if it is not."""
+    """Rotate one key if its index entry is current, or delete the entry if it is stale."""
     key = engine.key(name)
     stored = None
     try:
         if key is not None and key.due_at() == at:
-            record.rotated(key, engine.now())  # a key that is full is due each minute: nothing is made for it
+            record.rotated(key, engine.now())  # check first: a key at the version limit is retried every minute
             stored = await engine.generate(key.kind, key.key_size)
         with engine.view.transaction() as tx:
             before = KEYS.get(tx, name)

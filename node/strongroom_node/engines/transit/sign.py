@@ -44,7 +44,7 @@ class ToSign(Item, frozen=True, kw_only=True, gc=False):
 
 
 class ToVerify(Item, frozen=True, kw_only=True, gc=False):
-    """One input with the signature or the HMAC that may be its own."""
+    """One input with the signature or HMAC to verify."""
 
     input: str | None = None
     context: str | None = None
@@ -106,7 +106,7 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     )
     for result in results:
         if "public_key" in result:
-            result["publickey"] = result.pop("public_key")  # so called in batches only, as in Vault
+            result["publickey"] = result.pop("public_key")  # Vault uses this name in batches only
     return answer(results)
 
 
@@ -122,7 +122,7 @@ def _prepare_verify(engine: TransitEngine, key: Key, how: Signing, item: ToVerif
 
 
 async def verify(engine: TransitEngine, request: Request) -> Response | None:
-    """Tell whether signatures or HMACs fit. What does not is an answer, not an error."""
+    """Verify signatures or HMACs. A mismatch is a normal result, not an error."""
     how = read_signing(request)
     if is_batch(request):
         return await _verify_batch(engine, request, how)
@@ -167,12 +167,12 @@ async def _verify_batch(engine: TransitEngine, request: Request, how: Signing) -
     results, _ = await run_many(engine, request, items, prepare, run_job, refused, is_slow=False)
     for result in results:
         if result.get("valid") is False:
-            del result["valid"]  # clients take what is not there for false, as Vault's answer has it
+            del result["valid"]  # Vault omits it, and clients treat a missing field as false
     return answer(results)
 
 
 def _what_to_verify(items: list[ToVerify]) -> bool:
-    """True if the items have signatures, False if they have HMACs. Raises BadRequest for a mixture."""
+    """Return True if the items have signatures, or False if they have HMACs. Raise BadRequest for a mixture."""
     signatures = sum(item.signature is not None for item in items)
     macs = sum(item.signature is None and item.hmac is not None for item in items)
     if not signatures and not macs:

@@ -1,4 +1,4 @@
-"""The options of a signature, read from a request and checked: hash, padding, salt, form."""
+"""Signature options parsed from a request: hash, padding, salt length and marshaling."""
 
 import re
 from typing import Final
@@ -10,7 +10,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 
 HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
-    "sha1": hashes.SHA1(),  # noqa: S303  -- Vault takes it for old verifiers; nobody gets it without asking
+    "sha1": hashes.SHA1(),  # noqa: S303  -- as in Vault, for legacy verifiers; never the default
     "sha2-224": hashes.SHA224(),
     "sha2-256": hashes.SHA256(),
     "sha2-384": hashes.SHA384(),
@@ -26,13 +26,13 @@ NO_HASH: Final = "none"
 SALT_AUTO: Final = 0
 """Sign with the longest salt, verify with any."""
 SALT_HASH: Final = -1
-"""A salt as long as the hash. Both numbers are Go's, and callers send them."""
+"""A salt as long as the hash. Both constants have Go's values, which callers also send as numbers."""
 
 _NUMBER: Final = re.compile(r"[+-]?[0-9]{1,9}")
 
 
 class Signing(msgspec.Struct, frozen=True):
-    """What one request wants. `hash` is None for PKCS#1 v1.5 over what the caller gives, without a DigestInfo."""
+    """The signature options of a request. `hash` is None for PKCS#1 v1.5 over raw input, without a DigestInfo."""
 
     hash: hashes.HashAlgorithm | None
     prehashed: bool = False
@@ -41,7 +41,7 @@ class Signing(msgspec.Struct, frozen=True):
     is_jws: bool = False
 
     def digest(self, data: bytes) -> bytes:
-        """What is to be signed of the input: its hash, or the input itself if it is one."""
+        """Return the digest to sign: the hash of the input, or the input itself if it is prehashed."""
         if self.prehashed or self.hash is None:
             return data
         made = hashes.Hash(self.hash)
@@ -64,7 +64,7 @@ _WISHES: Final = frozenset(
 
 
 def read_signing(request: Request) -> Signing:
-    """The wishes of a sign or verify request; the URL's algorithm wins over the body's. Raises BadRequest."""
+    """Parse the options of a sign or verify request. The URL's algorithm takes precedence. Raises BadRequest."""
     fields = request.fields
     if _WISHES.isdisjoint(fields):
         return _USUAL

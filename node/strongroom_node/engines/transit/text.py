@@ -1,4 +1,4 @@
-"""The form that ciphertexts, signatures and HMACs travel in: `vault:v<version>:<base64>`."""
+"""The wire format of ciphertexts, signatures and HMACs: `vault:v<version>:<base64>`."""
 
 import re
 from typing import Final
@@ -15,9 +15,9 @@ _START: Final = re.compile(rf"{_PREFIX}([1-9][0-9]{{0,{len(str(NUMBER_MAX)) - 1}
 
 
 def split(text: str, what: str) -> tuple[int, str]:
-    """Version and base64 of a text. `what` is named in errors. Raises BadRequest.
+    """Split a string into its version and base64 body. Raise BadRequest, naming `what`, if it is malformed.
 
-    A version has one spelling: what differs in a sign, a zero or a space is another text, and refused.
+    The version must be in canonical form: a sign, a leading zero or a space is rejected.
     """
     start = _START.match(text)
     if start is not None:
@@ -30,27 +30,27 @@ def split(text: str, what: str) -> tuple[int, str]:
 
 
 def join(number: int, body: str) -> str:
-    """The text of a version and base64."""
+    """Join a version and a base64 body in the wire format."""
     return f"{_PREFIX}{number}:{body}"
 
 
 def json_prefix(number: int) -> bytes:
-    """How the JSON of a version's texts begins."""
+    """Return the opening quote and version prefix of a JSON string in the wire format."""
     return f'"{_PREFIX}{number}:'.encode()
 
 
 def json_text(prefix: bytes, raw: bytes) -> msgspec.Raw:
-    """The JSON of a text; as a string it would be copied and looked through once more."""
+    """Encode the prefix and bytes directly as JSON, which avoids copying and scanning a string again."""
     return msgspec.Raw(b"".join((prefix, b64encode(raw), b'"')))
 
 
 def json_base64(raw: bytes) -> msgspec.Raw:
-    """The JSON of the base64 of bytes."""
+    """Encode bytes as a JSON base64 string."""
     return json_text(b'"', raw)
 
 
 def decoded(text: str | None, told: str = "") -> bytes:
-    """The bytes of a base64 field; none for a field that is not there. Raises BadRequest, `told` in front."""
+    """Decode a base64 field; a missing field gives empty bytes. Raise BadRequest with `told` as the message prefix."""
     if not text:
         return b""
     try:

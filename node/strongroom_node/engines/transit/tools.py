@@ -1,4 +1,4 @@
-"""Random bytes and hashes, which need no key."""
+"""The random bytes and hash endpoints, which need no key."""
 
 from strongroom_node.sdk.tools import tool_paths
 

@@ -1,4 +1,4 @@
-"""Making the material of new versions, and opening stored ones."""
+"""Generation of key material for new versions, and loading of stored versions."""
 
 from typing import Final
 
@@ -29,7 +29,10 @@ _CLASSES: Final[dict[Family, type[KeyVersion]]] = {
 
 
 def generate(kind: Kind, key_size: int) -> Stored:
-    """New material. `key_size` counts for HMAC keys only. RSA takes 50 ms to some seconds, off the event loop."""
+    """Generate key material. `key_size` applies to HMAC keys only.
+
+    RSA takes from 50 ms to several seconds, so generate it off the event loop.
+    """
     match kind.family:
         case Family.AEAD:
             return of_raw(kind, random_bytes(kind.key_bytes))
@@ -46,18 +49,18 @@ def generate(kind: Kind, key_size: int) -> Stored:
 
 
 def of_raw(kind: Kind, secret: bytes) -> Stored:
-    """A version of a cipher or HMAC key. An HMAC key is its own."""
+    """Build the version record for a symmetric key. A key of type `hmac` is its own HMAC key."""
     mac = secret if kind.family is Family.HMAC else random_bytes(HMAC_KEY_BYTES)
     return Stored(type=kind.name, secret=secret, mac=mac)
 
 
 def of_ed25519(private: ed25519.Ed25519PrivateKey) -> Stored:
-    """A version with an Ed25519 key."""
+    """Build the version record for an Ed25519 key, with a new HMAC key."""
     return ed25519_stored(private, random_bytes(HMAC_KEY_BYTES))
 
 
 def of_private(kind: Kind, private: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> Stored:
-    """A version with an RSA or ECDSA key."""
+    """Build the version record for an RSA or ECDSA private key, with a new HMAC key."""
     return Stored(
         type=kind.name,
         secret=private_der(private),
@@ -67,12 +70,12 @@ def of_private(kind: Kind, private: rsa.RSAPrivateKey | ec.EllipticCurvePrivateK
 
 
 def of_public(kind: Kind, public: bytes) -> Stored:
-    """A version whose private half is elsewhere; `public` is DER."""
+    """Build a version record without a private key. `public` is DER."""
     return Stored(type=kind.name, public=public, mac=random_bytes(HMAC_KEY_BYTES))
 
 
 def open_version(packed: bytes) -> KeyVersion:
-    """What a version's record stands for."""
+    """Decode a stored version record into the `KeyVersion` for its key type."""
     stored = decode(packed)
     return _CLASSES[KINDS[stored.type].family](stored)
 

@@ -1,7 +1,7 @@
-"""Keys in transport: the mount's wrapping key, and keys encrypted for it or for another mount.
+"""Key wrapping (BYOK): the mount's wrapping key, and keys encrypted for this or another mount.
 
-A wrapped key is RSA-OAEP of an AES-256 key that is used once, then the key wrapped by it (AES-KWP, RFC 5649). The key
-inside is raw for ciphers and HMAC, PKCS#8 for the rest.
+A wrapped key is an ephemeral AES-256 key encrypted with RSA-OAEP, followed by the target key wrapped with the ephemeral
+key (AES-KWP, RFC 5649). The target key is raw bytes for ciphers and HMAC, and PKCS#8 for other types.
 """
 
 from typing import Final, cast
@@ -29,16 +29,16 @@ WRAPPING_KEY: Final = "wrapping-key"
 WRAPPING_KIND: Final = KINDS["rsa-4096"]
 EPHEMERAL_BYTES: Final = 32
 WRAPPED_BYTES_MAX: Final = 16 << 10
-"""Of a wrapped key; an RSA-4096 key in PKCS#8 has 2.4 KiB."""
+"""Maximum size of a wrapped key. An RSA-4096 key in PKCS#8 is 2.4 KiB."""
 
 PUBLIC_TEXT_BYTES_MAX: Final = 8192
-"""Of a public key in PEM; that of RSA-4096 has 800 bytes."""
+"""Maximum size of a PEM public key. An RSA-4096 public key is 800 bytes."""
 
 RSA_EXPONENT_MAX: Final = (1 << 31) - 1
 """Go's limit. With an exponent as long as the modulus, verifying would cost as much as signing."""
 
 _OAEP_HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
-    "SHA1": hashes.SHA1(),  # noqa: S303  -- some hardware modules wrap with nothing else; OAEP does not need more
+    "SHA1": hashes.SHA1(),  # noqa: S303  -- some HSMs support nothing else, and SHA-1 is sufficient for OAEP
     "SHA224": hashes.SHA224(),
     "SHA256": hashes.SHA256(),
     "SHA384": hashes.SHA384(),
@@ -47,7 +47,7 @@ _OAEP_HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
 
 
 def oaep_hash(name: str) -> hashes.HashAlgorithm:
-    """The hash that a caller names. Raises BadRequest."""
+    """Return the OAEP hash with this name. Raises BadRequest."""
     algorithm = _OAEP_HASHES.get(name.upper())
     if algorithm is None:
         raise BadRequest(f"unknown hash function: {name[:32]}")
@@ -55,18 +55,18 @@ def oaep_hash(name: str) -> hashes.HashAlgorithm:
 
 
 def oaep(algorithm: hashes.HashAlgorithm) -> padding.OAEP:
-    """The padding with one hash throughout."""
+    """Return OAEP padding that uses the same hash for the label and for MGF1."""
     return padding.OAEP(padding.MGF1(algorithm), algorithm, None)
 
 
 def wrap(target: rsa.RSAPublicKey, secret: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
-    """A key wrapped for the holder of an RSA key."""
+    """Wrap a key for the holder of an RSA private key."""
     ephemeral = random_bytes(EPHEMERAL_BYTES)
     return target.encrypt(ephemeral, oaep(algorithm)) + keywrap.aes_key_wrap_with_padding(ephemeral, secret)
 
 
 def unwrap(wrapping: RSAVersion, blob: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
-    """The key inside. Raises BadRequest. Takes 3 ms."""
+    """Unwrap a key, in about 3 ms. Raises BadRequest."""
     size = wrapping.kind.bits // 8
     if not size < len(blob) <= WRAPPED_BYTES_MAX:
         raise BadRequest("provided ciphertext is too short" if len(blob) <= size else "provided ciphertext is too long")
@@ -82,11 +82,11 @@ def unwrap(wrapping: RSAVersion, blob: bytes, algorithm: hashes.HashAlgorithm) -
         raise BadRequest("the key does not unwrap") from None
 
 
-# --- what is inside
+# --- key material
 
 
 def material(stored: Stored) -> bytes:
-    """A version's key in the form in which it travels. Raises BadRequest for one that is elsewhere."""
+    """Encode a version's key for wrapping. Raise BadRequest if the version has no private key."""
     if not stored.secret:
         raise BadRequest("a version of the key does not have a private part")
     if KINDS[stored.type].family is not Family.ED25519:
@@ -97,7 +97,7 @@ def material(stored: Stored) -> bytes:
 
 
 def read_material(kind: Kind, secret: bytes) -> Stored:
-    """A version of a key that travelled. Raises BadRequest for one of another type."""
+    """Build a version record from unwrapped key material. Raise BadRequest if it is not a valid key of this type."""
     if kind.family in {Family.AEAD, Family.HMAC}:
         is_right = (
             HMAC_KEY_BYTES_MIN <= len(secret) <= HMAC_KEY_BYTES_MAX
@@ -126,7 +126,7 @@ def read_material(kind: Kind, secret: bytes) -> Stored:
 
 
 def read_public(kind: Kind, text: str) -> Stored:
-    """A version of which only the public half is here. Raises BadRequest."""
+    """Build a public-only version record from a PEM public key. Raises BadRequest."""
     if not kind.signs:
         raise BadRequest("provided type does not support public_key import")
     if len(text) > PUBLIC_TEXT_BYTES_MAX:
@@ -159,12 +159,12 @@ def check_kind(kind: Kind, public: object) -> None:
 
 
 def wrapping_version(engine: TransitEngine) -> RSAVersion | None:
-    """The mount's wrapping key, if it was ever asked for."""
+    """Return the mount's wrapping key, or None if it has not been generated yet."""
     return cast("RSAVersion | None", engine.view.get_checked(WRAPPING_KEY, versions.open_version))
 
 
 async def read_wrapping_key(engine: TransitEngine, _request: Request) -> Response | None:
-    """The public half of the mount's wrapping key, which is made when it is first asked for."""
+    """Return the mount's public wrapping key, generating the key on the first request."""
     version = wrapping_version(engine)
     if version is None:
         engine.require_active()
@@ -180,7 +180,7 @@ async def read_wrapping_key(engine: TransitEngine, _request: Request) -> Respons
 
 
 async def wrapped_export(engine: TransitEngine, request: Request) -> Response | None:
-    """Versions of one key, wrapped for the holder of another."""
+    """Export versions of the source key, wrapped for the destination key."""
     fields, algorithm = request.fields, oaep_hash(request.get("hash"))
     target = engine.usable(fields["destination"], "no such destination key to export to")
     key = engine.usable(fields["source"], "no such source key for export")

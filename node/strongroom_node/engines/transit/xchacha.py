@@ -1,7 +1,8 @@
-"""XChaCha20-Poly1305: ChaCha20-Poly1305 with nonces long enough to be drawn at random for ever.
+"""XChaCha20-Poly1305: ChaCha20-Poly1305 with nonces long enough to be chosen at random indefinitely.
 
-Source: draft-irtf-cfrg-xchacha-03. `cryptography` has the inner cipher only; HChaCha20 comes out of its ChaCha20: the
-block function adds the initial state to the permuted one, and taking it away again leaves what HChaCha20 keeps.
+Specified in draft-irtf-cfrg-xchacha-03. `cryptography` provides only the inner cipher, so HChaCha20 is computed from
+its ChaCha20. The block function adds the initial state to the permuted state; subtracting it again gives the words that
+HChaCha20 outputs.
 """
 
 from struct import Struct
@@ -23,7 +24,7 @@ _MASK: Final = 0xFFFFFFFF
 
 
 def hchacha20(key: bytes, nonce: bytes) -> bytes:
-    """The subkey (32 bytes) of a key (32 bytes) and a nonce (16 bytes)."""
+    """Derive a 32-byte subkey from a 32-byte key and a 16-byte nonce."""
     block = Cipher(ChaCha20(key, nonce), mode=None).encryptor().update(_BLOCK)
     words = _WORDS.unpack(block)
     first = [(word - start) & _MASK for word, start in zip(words[:4], _CONSTANTS, strict=True)]
@@ -32,7 +33,7 @@ def hchacha20(key: bytes, nonce: bytes) -> bytes:
 
 
 class XChaCha20Poly1305:
-    """One key; the same calls as the ciphers of `cryptography`."""
+    """The cipher for one key, with the interface of the AEAD ciphers in `cryptography`."""
 
     __slots__ = ("_key",)
 
@@ -42,11 +43,11 @@ class XChaCha20Poly1305:
         self._key = key
 
     def encrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
-        """Ciphertext and tag."""
+        """Return the ciphertext followed by the tag."""
         return self._inner(nonce).encrypt(_inner_nonce(nonce), data, associated_data)
 
     def decrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
-        """The plaintext. Raises InvalidTag."""
+        """Return the plaintext. Raises InvalidTag."""
         return self._inner(nonce).decrypt(_inner_nonce(nonce), data, associated_data)
 
     def _inner(self, nonce: bytes) -> ChaCha20Poly1305:
