@@ -132,7 +132,7 @@ class RSAVersion(SigningVersion):
         random: Random = random_bytes,  # noqa: ARG002  -- OpenSSL generates the padding's randomness
     ) -> bytes:
         """Encrypt a message. Raise BadRequest if it is too long for the key size."""
-        _refuse_associated(key, associated)
+        _reject_associated_data(key, associated)
         try:
             return cast("rsa.RSAPublicKey", self.public()).encrypt(plaintext, self._encryption_padding)
         except ValueError:
@@ -140,7 +140,7 @@ class RSAVersion(SigningVersion):
 
     def open(self, key: Key, blob: bytes, context: bytes, associated: bytes) -> bytes:  # noqa: ARG002
         """Decrypt a ciphertext, in up to 3 ms. The error does not reveal why a ciphertext is invalid."""
-        _refuse_associated(key, associated)
+        _reject_associated_data(key, associated)
         private = cast("rsa.RSAPrivateKey", self.private(_NO_PRIVATE_TO_DECRYPT))
         try:
             return private.decrypt(blob, self._encryption_padding)
@@ -151,9 +151,11 @@ class RSAVersion(SigningVersion):
         """Sign the data, in up to 3 ms."""
         private = cast("rsa.RSAPrivateKey", self.private())
         try:
-            return private.sign(how.digest(data), self._padding(how, is_new=True), _hash_of(how))
+            return private.sign(
+                how.digest(data), self._select_signature_padding(how, is_new=True), _select_prehash(how)
+            )
         except ValueError:
-            raise BadRequest(_refused(how)) from None
+            raise BadRequest(_describe_input_error(how)) from None
 
     def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:
         """Return whether the RSA signature is valid."""
@@ -162,16 +164,16 @@ class RSAVersion(SigningVersion):
             public.verify(
                 signature,
                 how.digest(data),
-                self._padding(how, is_new=False),
-                _hash_of(how),  # type: ignore[arg-type]  # the stub forgot NoDigestInfo, which the library takes
+                self._select_signature_padding(how, is_new=False),
+                _select_prehash(how),  # type: ignore[arg-type]  # the stub forgot NoDigestInfo, which the library takes
             )
         except InvalidSignature:
             return False
         except ValueError:
-            raise BadRequest(_refused(how)) from None
+            raise BadRequest(_describe_input_error(how)) from None
         return True
 
-    def _padding(self, how: Signing, *, is_new: bool) -> padding.AsymmetricPadding:
+    def _select_signature_padding(self, how: Signing, *, is_new: bool) -> padding.AsymmetricPadding:
         if how.scheme == "pkcs1v15":
             return padding.PKCS1v15()
         if how.scheme != "pss":
@@ -214,12 +216,12 @@ class _PKCS1v15Version(RSAVersion):
             return super().open(key, blob, context, associated)
 
 
-def _refuse_associated(key: Key, associated: bytes) -> None:
+def _reject_associated_data(key: Key, associated: bytes) -> None:
     if associated:
         raise BadRequest(f"'associated_data' provided for non-AEAD cipher suite {key.type}")
 
 
-def _hash_of(how: Signing) -> utils.Prehashed | utils.NoDigestInfo:
+def _select_prehash(how: Signing) -> utils.Prehashed | utils.NoDigestInfo:
     if how.hash is not None:
         return utils.Prehashed(how.hash)
     if not how.prehashed:
@@ -227,7 +229,7 @@ def _hash_of(how: Signing) -> utils.Prehashed | utils.NoDigestInfo:
     return utils.NoDigestInfo()
 
 
-def _refused(how: Signing) -> str:
+def _describe_input_error(how: Signing) -> str:
     if how.hash is None:
         return "message too long for RSA key size"
     return f"prehashed input must have the {how.hash.digest_size} bytes of its hash"
@@ -241,7 +243,7 @@ class ECDSAVersion(SigningVersion):
     def sign(self, data: bytes, how: Signing) -> bytes:
         """Sign the data with ECDSA."""
         private = cast("ec.EllipticCurvePrivateKey", self.private())
-        digest, algorithm = self._input(data, how)
+        digest, algorithm = self._prepare_digest(data, how)
         signature = private.sign(digest, algorithm)
         if not how.is_jws:
             return signature
@@ -251,7 +253,7 @@ class ECDSAVersion(SigningVersion):
     def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:
         """Return whether the ECDSA signature is valid."""
         public = cast("ec.EllipticCurvePublicKey", self.public())
-        digest, algorithm = self._input(data, how)
+        digest, algorithm = self._prepare_digest(data, how)
         if how.is_jws:
             if len(signature) != 2 * self._size:
                 return False
@@ -282,7 +284,7 @@ class ECDSAVersion(SigningVersion):
         curve = self.kind.curve
         return 0 if curve is None else (curve.key_size + 7) // 8
 
-    def _input(self, data: bytes, how: Signing) -> tuple[bytes, ec.ECDSA]:
+    def _prepare_digest(self, data: bytes, how: Signing) -> tuple[bytes, ec.ECDSA]:
         """Truncate the digest to its leftmost bits, as many as the curve has (FIPS 186-5, section 6.4.1).
 
         A prehashed input can differ in length from the named hash, so the digest is padded to a length that the library

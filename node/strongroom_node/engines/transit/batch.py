@@ -73,7 +73,7 @@ def read_items(request: Request, kind: type[T]) -> list[T]:
         return msgspec.convert(given, wanted)
     except msgspec.ValidationError:
         # null means absent: clients in typed languages send every field.
-        present = [_without_nulls(item) if isinstance(item, dict) else item for item in given]
+        present = [_drop_nulls(item) if isinstance(item, dict) else item for item in given]
     try:
         return msgspec.convert(present, wanted)
     except msgspec.ValidationError as error:
@@ -91,7 +91,7 @@ def inherit_fields(request: Request, items: list[One], *names: str) -> list[One]
     ]
 
 
-def _without_nulls(item: dict[str, Any]) -> dict[str, Any]:
+def _drop_nulls(item: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in item.items() if value is not None}
 
 
@@ -131,13 +131,13 @@ async def run_many(
     for start in range(0, len(items), size):
         part = items[start : start + size]
         if is_off_loop:
-            found = _prepared(prepare, part)
-            made, errors = await engine.system.run_blocking(_run, part, found, work, tell)
+            found = _prepare_items(prepare, part)
+            made, errors = await engine.system.run_blocking(_run_slice, part, found, work, tell)
         else:
             if time.perf_counter() > turn_ends:
                 await asyncio.sleep(0)
                 turn_ends = time.perf_counter() + TURN_SECONDS
-            made, errors = _run(part, map(prepare, part), work, tell)
+            made, errors = _run_slice(part, map(prepare, part), work, tell)
         results += made
         failed += errors
     return results, failed
@@ -153,7 +153,7 @@ def run_job(_item: object, job: Job) -> Result:
     return job()
 
 
-def _prepared(prepare: Callable[[T], P], items: Sequence[T]) -> Iterator[P]:
+def _prepare_items(prepare: Callable[[T], P], items: Sequence[T]) -> Iterator[P]:
     """Apply `prepare` to all items eagerly, deferring each error until the iterator reaches its item."""
     found: list[P | RequestError] = []
     for item in items:
@@ -161,16 +161,16 @@ def _prepared(prepare: Callable[[T], P], items: Sequence[T]) -> Iterator[P]:
             found.append(prepare(item))
         except RequestError as error:
             found.append(error)
-    return map(_or_raise, found)
+    return map(_raise_if_error, found)
 
 
-def _or_raise(found: P | RequestError) -> P:
+def _raise_if_error(found: P | RequestError) -> P:
     if isinstance(found, RequestError):
         raise found
     return found
 
 
-def _run(
+def _run_slice(
     items: Sequence[One], found: Iterator[P], work: Callable[[One, P], Result], tell: Callable[[str], Result]
 ) -> tuple[list[Result], int]:
     results: list[Result] = []

@@ -34,7 +34,7 @@ def chain_text(chain: Iterable[bytes]) -> str:
     return "\n".join(pem("CERTIFICATE", der) for der in chain)
 
 
-def _signing_key(engine: TransitEngine, request: Request) -> Key:
+def _get_signing_key(engine: TransitEngine, request: Request) -> Key:
     """Return the request's key, which must be asymmetric and not derived. Raises BadRequest."""
     name = request.fields["name"]
     key = engine.usable(name, f"key with provided name '{name}' not found")
@@ -45,14 +45,14 @@ def _signing_key(engine: TransitEngine, request: Request) -> Key:
     return key
 
 
-def _number(key: Key, request: Request) -> int:
+def _select_version(key: Key, request: Request) -> int:
     number = int(request.get("version", key.latest))
     if not record.is_readable(key, number):
         raise BadRequest(_NO_VERSION)
     return number
 
 
-def _hash_of(kind: Kind) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
+def _select_hash(kind: Kind) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
     """Return the hash for signing a CSR with this key type, or None for Ed25519, which has its own."""
     if kind.family is Family.ED25519:
         return None
@@ -62,16 +62,16 @@ def _hash_of(kind: Kind) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None
     return hashes.SHA384() if bits > 256 else hashes.SHA256()
 
 
-def _make_csr(private: Private, kind: Kind, template: x509.CertificateSigningRequest | None) -> str:
+def _build_csr(private: Private, kind: Kind, template: x509.CertificateSigningRequest | None) -> str:
     """Build and sign a CSR in PEM. Raise ValueError if the template's content cannot be copied."""
     builder = x509.CertificateSigningRequestBuilder(
         subject_name=x509.Name([]) if template is None else template.subject,
         extensions=[] if template is None else list(template.extensions),
     )
-    return builder.sign(private, _hash_of(kind)).public_bytes(serialization.Encoding.PEM).decode()
+    return builder.sign(private, _select_hash(kind)).public_bytes(serialization.Encoding.PEM).decode()
 
 
-def _template(text: str) -> x509.CertificateSigningRequest | None:
+def _parse_template(text: str) -> x509.CertificateSigningRequest | None:
     if not text:
         return None
     if len(text) > TEXT_BYTES_MAX:
@@ -84,12 +84,12 @@ def _template(text: str) -> x509.CertificateSigningRequest | None:
 
 async def sign_request(engine: TransitEngine, request: Request) -> Response | None:
     """Create a CSR with the subject and extensions of the template in `csr`."""
-    key = _signing_key(engine, request)
-    version = cast("SigningVersion", engine.version(key, _number(key, request)))
-    template = _template(request.get("csr", ""))
+    key = _get_signing_key(engine, request)
+    version = cast("SigningVersion", engine.version(key, _select_version(key, request)))
+    template = _parse_template(request.get("csr", ""))
     private = version.private()
     try:
-        text = await engine.system.run_blocking(_make_csr, private, key.kind, template)
+        text = await engine.system.run_blocking(_build_csr, private, key.kind, template)
     except UNREADABLE:
         raise BadRequest("could not create the csr: the given one has content that cannot be taken over") from None
     return Response(data={"name": request.fields["name"], "type": key.type, "csr": text})
@@ -134,13 +134,13 @@ def _is_ca(certificate: x509.Certificate) -> bool:
 async def set_certificate(engine: TransitEngine, request: Request) -> Response | None:
     """Store a certificate chain with the key version that it certifies."""
     name = checked_name(request.fields["name"])
-    _signing_key(engine, request)
+    _get_signing_key(engine, request)
     chain = read_chain(request.get("certificate_chain", ""))
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, name)
         if key is None:
             raise BadRequest(f"key with provided name '{name}' not found")
-        number = _number(key, request)
+        number = _select_version(key, request)
         stored = tx_stored(tx, key, number)
         kept = check_chain(chain, stored)
         put_version(tx, key, number, msgspec.structs.replace(stored, chain=kept))

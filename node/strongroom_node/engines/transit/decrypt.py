@@ -74,7 +74,7 @@ class Source(msgspec.Struct, frozen=True):
         return version.open(self.key, blob, context, associated)
 
 
-def _version_to_open(engine: TransitEngine, key: Key, number: int) -> KeyVersion:
+def _get_decryption_version(engine: TransitEngine, key: Key, number: int) -> KeyVersion:
     """Return a key version if it is allowed to decrypt. Raises BadRequest."""
     if number > key.latest:
         raise BadRequest("invalid ciphertext: version is too new")
@@ -83,7 +83,7 @@ def _version_to_open(engine: TransitEngine, key: Key, number: int) -> KeyVersion
     return engine.version(key, number)
 
 
-def _source_of(find: Callable[[int], KeyVersion], key: Key, item: Sealed) -> Source:
+def _resolve_source(find: Callable[[int], KeyVersion], key: Key, item: Sealed) -> Source:
     """Parse a ciphertext and look up its key version with `find`. Raises BadRequest."""
     if not item.ciphertext:
         raise BadRequest(_MISSING)
@@ -93,13 +93,13 @@ def _source_of(find: Callable[[int], KeyVersion], key: Key, item: Sealed) -> Sou
     return Source(key, find(number), body)
 
 
-def _decrypted(item: Sealed, source: Source) -> Result:
+def _decrypt_item(item: Sealed, source: Source) -> Result:
     context = decoded(item.context) if item.context else b""
     associated = decoded(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b""
     return {"plaintext": json_base64(source.opened(context, associated, item.padding_scheme))}
 
 
-def _single(request: Request) -> Sealed:
+def _parse_single_item(request: Request) -> Sealed:
     fields = request.fields
     return Sealed(
         ciphertext=fields.get("ciphertext", ""),
@@ -116,11 +116,11 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
     """Decrypt one ciphertext or a batch."""
     if is_batch(request):
         return await _decrypt_batch(engine, request)
-    item = _single(request)
+    item = _parse_single_item(request)
     if not item.ciphertext:
         raise BadRequest(_MISSING)
     key = engine.usable(request.fields["name"], NOT_FOUND)
-    job = partial(_decrypted, item, _source_of(partial(_version_to_open, engine, key), key, item))
+    job = partial(_decrypt_item, item, _resolve_source(partial(_get_decryption_version, engine, key), key, item))
     return Response(data=await run_one(engine, request, job, is_slow=key.kind.is_rsa))
 
 
@@ -133,15 +133,15 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
         engine,
         request,
         items,
-        partial(_source_of, cache(partial(_version_to_open, engine, key)), key),
-        _decrypted,
+        partial(_resolve_source, cache(partial(_get_decryption_version, engine, key)), key),
+        _decrypt_item,
         lambda told: {"plaintext": "", "error": told},
         is_slow=is_slow,
     )
     return answer_with_status(request, results, failed)
 
 
-def _rewrapped(item: Sealed, ends: tuple[Source, Target]) -> Result:
+def _rewrap_item(item: Sealed, ends: tuple[Source, Target]) -> Result:
     source, target = ends
     context, associated = decoded(item.context), decoded(item.associated_data, ASSOCIATED_INVALID)
     plaintext = source.opened(context, associated, item.decrypt_padding_scheme)
@@ -150,7 +150,7 @@ def _rewrapped(item: Sealed, ends: tuple[Source, Target]) -> Result:
 
 async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
     """Re-encrypt ciphertexts without revealing the plaintexts to the caller."""
-    items = read_items(request, Sealed) if is_batch(request) else [_single(request)]
+    items = read_items(request, Sealed) if is_batch(request) else [_parse_single_item(request)]
     items = inherit_fields(request, items, "decrypt_padding_scheme", "encrypt_padding_scheme")
     if not is_batch(request) and not items[0].ciphertext:
         raise BadRequest(_MISSING)
@@ -158,15 +158,15 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
     key = engine.usable(request.fields["name"], NOT_FOUND)
     is_slow = key.kind.is_rsa
 
-    find = cache(partial(_version_to_open, engine, key))
+    find = cache(partial(_get_decryption_version, engine, key))
 
     def prepare(item: Sealed) -> tuple[Source, Target]:
-        return _source_of(find, key, item), target_of(engine, key, item.key_version)
+        return _resolve_source(find, key, item), target_of(engine, key, item.key_version)
 
     if not is_batch(request):
-        job = partial(_rewrapped, items[0], prepare(items[0]))
+        job = partial(_rewrap_item, items[0], prepare(items[0]))
         return Response(data=await run_one(engine, request, job, is_slow=is_slow))
-    results, _ = await run_many(engine, request, items, prepare, _rewrapped, refused, is_slow=is_slow)
+    results, _ = await run_many(engine, request, items, prepare, _rewrap_item, refused, is_slow=is_slow)
     return answer(results)
 
 

@@ -101,7 +101,7 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
     key = engine.key(fields["name"])
     if key is None:
         decoded(item.plaintext)  # validate first, so that a failed request leaves no new key behind
-        key = await _made_key(engine, request, has_context=bool(item.context))
+        key = await _upsert_key(engine, request, has_context=bool(item.context))
     target = target_of(engine, record.check_usable(key), item.key_version)
     return Response(data=await run_one(engine, request, partial(encrypted, item, target), is_slow=False))
 
@@ -111,7 +111,7 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
     check_contexts([item.context for item in items])
     key = engine.key(request.fields["name"])
     if key is None:
-        key = await _made_key(engine, request, has_context=bool(items[0].context))
+        key = await _upsert_key(engine, request, has_context=bool(items[0].context))
     # Fetch exactly the nonces for the whole batch in one system call. No byte is read twice.
     random = BytesIO(random_bytes(len(items) * key.kind.nonce_bytes)).read
     find = cache(partial(target_of, engine, record.check_usable(key), random=random))
@@ -121,11 +121,11 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
     return answer_with_status(request, results, failed)
 
 
-async def _made_key(engine: TransitEngine, request: Request, *, has_context: bool) -> Key:
+async def _upsert_key(engine: TransitEngine, request: Request, *, has_context: bool) -> Key:
     """Create the missing key. Raise BadRequest if upsert is not allowed, or NotActive on a standby."""
     if engine.config().disable_upsert:
         raise BadRequest(NOT_FOUND)
-    kind = _upsert_kind(request.get("type", KIND_DEFAULT))
+    kind = _parse_upsert_kind(request.get("type", KIND_DEFAULT))
     convergent = bool(request.get("convergent_encryption", False))
     if convergent and not has_context:
         raise BadRequest("convergent encryption requires derivation to be enabled, so context is required")
@@ -133,7 +133,7 @@ async def _made_key(engine: TransitEngine, request: Request, *, has_context: boo
     return await make_key(engine, checked_name(request.fields["name"]), wishes)
 
 
-def _upsert_kind(name: str) -> Kind:
+def _parse_upsert_kind(name: str) -> Kind:
     kind = KINDS.get(name)
     if kind is None:
         raise BadRequest(f"unknown key type {name[:32]}")

@@ -20,7 +20,7 @@ DUE: Final = "due/"
 _ID_CHARACTERS: Final = 20  # 119 bits: no two keys share a prefix, even if one is recreated under the same name.
 
 
-def _follow(tx: Transaction, name: str, before: Key | None, after: Key | None) -> None:
+def _sync_key_change(tx: Transaction, name: str, before: Key | None, after: Key | None) -> None:
     """Update a key's entry in the rotation index, and delete its versions if the key is deleted."""
     due, will_be_due = (0 if key is None else key.due_at() for key in (before, after))
     if due != will_be_due:
@@ -33,7 +33,7 @@ def _follow(tx: Transaction, name: str, before: Key | None, after: Key | None) -
 
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-KEYS: Final = Records("key/", Key, on_change=_follow)
+KEYS: Final = Records("key/", Key, on_change=_sync_key_change)
 
 
 class TransitEngine(Engine):
@@ -67,7 +67,7 @@ class TransitEngine(Engine):
 
     def stored(self, key: Key, number: int) -> Stored:
         """Read a version's record without caching it, so that a scan of many versions evicts nothing."""
-        return _decoded(self.view.get(f"{VERSIONS}{key.id}/{number}"))
+        return _decode_version(self.view.get(f"{VERSIONS}{key.id}/{number}"))
 
     async def generate(self, kind: Kind, key_size: int = 0) -> Stored:
         """Generate key material, off the event loop for RSA."""
@@ -88,10 +88,10 @@ def new_id() -> str:
 
 def tx_stored(tx: Transaction, key: Key, number: int) -> Stored:
     """Read a version's record within a transaction. Raises BadRequest."""
-    return _decoded(tx.get(f"{VERSIONS}{key.id}/{number}"))
+    return _decode_version(tx.get(f"{VERSIONS}{key.id}/{number}"))
 
 
-def _decoded(packed: bytes | None) -> Stored:
+def _decode_version(packed: bytes | None) -> Stored:
     if packed is None:
         raise BadRequest("no such key version")
     return versions.decode(packed)

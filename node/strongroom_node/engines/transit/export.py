@@ -53,7 +53,7 @@ def _check_type(key: Key, wanted: str) -> None:
         raise BadRequest(f"unknown key type {key.type} for export type {wanted}")
 
 
-def _exported(stored: Stored, wanted: str, family: Family) -> str:
+def _export_version(stored: Stored, wanted: str, family: Family) -> str:
     """Format one version for an export type. A missing private key gives an empty string."""
     if wanted == "hmac-key":
         return encode_base64(stored.mac)
@@ -63,10 +63,10 @@ def _exported(stored: Stored, wanted: str, family: Family) -> str:
         return chain_text(stored.chain)
     if family not in {Family.RSA, Family.ECDSA}:
         return encode_base64(stored.secret)
-    return _traditional(stored.secret) if stored.secret else ""
+    return _format_traditional_pem(stored.secret) if stored.secret else ""
 
 
-def _traditional(der: bytes) -> str:
+def _format_traditional_pem(der: bytes) -> str:
     """Convert a private key to PKCS#1 or SEC 1 PEM, with the labels that OpenSSL and Go use."""
     return (
         load_private(der)
@@ -78,9 +78,9 @@ def _traditional(der: bytes) -> str:
     )
 
 
-def _exported_all(stored: list[Stored], wanted: str, family: Family) -> list[str]:
+def _export_versions(stored: list[Stored], wanted: str, family: Family) -> list[str]:
     """Format all versions. Each takes up to 200 us, so do not call this on the event loop."""
-    return [_exported(one, wanted, family) for one in stored]
+    return [_export_version(one, wanted, family) for one in stored]
 
 
 async def export(engine: TransitEngine, request: Request) -> Response | None:
@@ -92,7 +92,7 @@ async def export(engine: TransitEngine, request: Request) -> Response | None:
     _check_type(record.check_usable(key), wanted)
     numbers = asked_versions(key, cast("str | None", request.fields.get("version")))
     stored = [engine.stored(key, number) for number in numbers]
-    texts = await engine.system.run_blocking(_exported_all, stored, wanted, key.kind.family)
+    texts = await engine.system.run_blocking(_export_versions, stored, wanted, key.kind.family)
     keys = {str(number): text for number, text in zip(numbers, texts, strict=True)}
     if wanted == "certificate-chain" and not any(keys.values()):
         raise BadRequest("selected key version does not have a certificate chain imported")

@@ -58,7 +58,7 @@ _CONVERGENT: Final = 3
 
 def write(name: str, key: Key, stored: list[Stored]) -> bytes:
     """Serialize a key and all its versions, oldest first, as a backup."""
-    entries = [_entry(key, key.first + at, one) for at, one in enumerate(stored)]
+    entries = [_encode_version(key, key.first + at, one) for at, one in enumerate(stored)]
     readable = range(max(key.first, key.min_decryption), key.latest + 1)
     policy: dict[str, Any] = {
         "name": name,
@@ -77,8 +77,8 @@ def write(name: str, key: Key, stored: list[Stored]) -> bytes:
         "deletion_allowed": key.deletion_allowed,
         "convergent_version": -1 if key.convergent else 0,
         "type": key.kind.number,
-        "backup_info": _stamp(key.backed_up),
-        "restore_info": _stamp(key.restored),
+        "backup_info": _encode_stamp(key.backed_up),
+        "restore_info": _encode_stamp(key.restored),
         "allow_plaintext_backup": key.plaintext_backup,
         "version_template": "",
         "storage_prefix": "",
@@ -92,11 +92,11 @@ def write(name: str, key: Key, stored: list[Stored]) -> bytes:
     return json.dumps({"policy": policy, "archived_keys": {"keys": archive}}).encode()
 
 
-def _stamp(stamp: Stamp | None) -> dict[str, Any] | None:
+def _encode_stamp(stamp: Stamp | None) -> dict[str, Any] | None:
     return None if stamp is None else {"time": format_micros(stamp.time), "version": stamp.version}
 
 
-def _entry(key: Key, number: int, stored: Stored) -> dict[str, Any]:
+def _encode_version(key: Key, number: int, stored: Stored) -> dict[str, Any]:
     created = key.created_at(number)
     entry = {
         **_NOTHING,
@@ -109,13 +109,13 @@ def _entry(key: Key, number: int, stored: Stored) -> dict[str, Any]:
     }
     family = key.kind.family
     if family is Family.ECDSA:
-        return entry | _ec_numbers(stored)
+        return entry | _encode_ec_numbers(stored)
     if family is Family.RSA:
-        return entry | _rsa_numbers(stored)
+        return entry | _encode_rsa_numbers(stored)
     return entry | {"key": encode_base64(stored.secret) if stored.secret else None}
 
 
-def _ec_numbers(stored: Stored) -> dict[str, Any]:
+def _encode_ec_numbers(stored: Stored) -> dict[str, Any]:
     public = cast("ec.EllipticCurvePublicKey", load_public(stored.public)).public_numbers()
     private = cast("ec.EllipticCurvePrivateKey", load_private(stored.secret)) if stored.secret else None
     return {
@@ -125,7 +125,7 @@ def _ec_numbers(stored: Stored) -> dict[str, Any]:
     }
 
 
-def _rsa_numbers(stored: Stored) -> dict[str, Any]:
+def _encode_rsa_numbers(stored: Stored) -> dict[str, Any]:
     public = cast("rsa.RSAPublicKey", load_public(stored.public)).public_numbers()
     if not stored.secret:
         return {"rsa_public_key": {"N": public.n, "E": public.e}, "public_key": ""}
@@ -148,7 +148,7 @@ def read(text: bytes) -> tuple[str, Key, list[Stored]]:
     try:
         document = json.loads(text)
         policy, archive = document["policy"], document["archived_keys"]["keys"]
-        return _read(policy, archive)
+        return _read_policy(policy, archive)
     except BadRequest:
         raise
     except _UNREADABLE as error:
@@ -156,44 +156,44 @@ def read(text: bytes) -> tuple[str, Key, list[Stored]]:
         raise BadRequest(f"the backup cannot be read: {type(error).__name__}") from None
 
 
-def _read(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, Key, list[Stored]]:
-    kind = KINDS_BY_NUMBER.get(_int(policy["type"]))
+def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, Key, list[Stored]]:
+    kind = KINDS_BY_NUMBER.get(_require_int(policy["type"]))
     if kind is None:
         raise BadRequest("the backup is of a type that is not supported")
-    latest, available = _int(policy["latest_version"]), _int(policy.get("min_available_version", 0))
+    latest, available = _require_int(policy["latest_version"]), _require_int(policy.get("min_available_version", 0))
     first = available or 1
     if not 0 <= available <= latest <= NUMBER_MAX or not 0 < latest - first + 1 <= VERSIONS_MAX:
         raise BadRequest("the backup's version numbers do not fit together")
-    start = _int(policy.get("archive_min_version", 0))
-    entries = [_entry_of(policy, archive, start, number) for number in range(first, latest + 1)]
-    derived, convergent = _bool(policy, "derived"), _bool(policy, "convergent_encryption")
+    start = _require_int(policy.get("archive_min_version", 0))
+    entries = [_find_entry(policy, archive, start, number) for number in range(first, latest + 1)]
+    derived, convergent = _read_bool(policy, "derived"), _read_bool(policy, "convergent_encryption")
     _check_derivation(policy, kind, entries, derived=derived, convergent=convergent)
     if policy.get("version_template"):
         raise BadRequest("backups with a version template are not supported")
-    stored = [_stored(kind, entry) for entry in entries]
+    stored = [_read_version(kind, entry) for entry in entries]
     if derived and not all(one.secret for one in stored):
         raise BadRequest("the backup is of a derived key without its private half")
     key = Key(
         id="",
         type=kind.name,
-        created=tuple(_time(entry) for entry in entries),
+        created=tuple(_read_creation_time(entry) for entry in entries),
         available=available,
         derived=derived,
         convergent=convergent,
-        kdf=_KDFS[_int(policy.get("kdf", 0))] if derived else HKDF,
-        deletion_allowed=_bool(policy, "deletion_allowed"),
-        soft_deleted=_bool(policy, "soft_deleted"),
-        imported=_bool(policy, "Imported"),
-        allow_rotation=_bool(policy, "AllowImportedKeyRotation"),
-        auto_rotate=record.auto_rotation(_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS),
+        kdf=_KDFS[_require_int(policy.get("kdf", 0))] if derived else HKDF,
+        deletion_allowed=_read_bool(policy, "deletion_allowed"),
+        soft_deleted=_read_bool(policy, "soft_deleted"),
+        imported=_read_bool(policy, "Imported"),
+        allow_rotation=_read_bool(policy, "AllowImportedKeyRotation"),
+        auto_rotate=record.auto_rotation(_require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS),
         key_size=len(stored[-1].secret) if kind.family is Family.HMAC else 0,
         backed_up=_read_stamp(policy.get("backup_info")),
     )
     minimums = {
-        "min_decryption": _int(policy.get("min_decryption_version", 1)),
-        "min_encryption": _int(policy.get("min_encryption_version", 0)),
-        "exportable": _bool(policy, "exportable"),
-        "plaintext_backup": _bool(policy, "allow_plaintext_backup"),
+        "min_decryption": _require_int(policy.get("min_decryption_version", 1)),
+        "min_encryption": _require_int(policy.get("min_encryption_version", 0)),
+        "exportable": _read_bool(policy, "exportable"),
+        "plaintext_backup": _read_bool(policy, "allow_plaintext_backup"),
     }
     if minimums["min_decryption"] < 1:
         raise BadRequest("the backup's minimum decryption version is less than 1")
@@ -201,7 +201,7 @@ def _read(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, K
     return name if isinstance(name, str) else "", record.configured(key, minimums), stored
 
 
-def _entry_of(policy: dict[str, Any], archive: list[dict[str, Any]], start: int, number: int) -> dict[str, Any]:
+def _find_entry(policy: dict[str, Any], archive: list[dict[str, Any]], start: int, number: int) -> dict[str, Any]:
     """Return a version's entry from the keys in use, or else from the archive, which has all versions."""
     at = number - start
     entry = archive[at] if 0 <= at < len(archive) else None
@@ -216,20 +216,20 @@ def _check_derivation(
 ) -> None:
     if derived and not kind.derives:
         raise BadRequest(f"key derivation not supported for keys of type {kind.name}")
-    if derived and not 0 <= _int(policy.get("kdf", 0)) < len(_KDFS):
+    if derived and not 0 <= _require_int(policy.get("kdf", 0)) < len(_KDFS):
         raise BadRequest("the backup's key derivation function is not known")
     if not convergent:
         return
     if not derived or kind.family is not Family.AEAD:
         raise BadRequest("the backup claims convergent encryption of a key that cannot have it")
-    if _KDFS[_int(policy.get("kdf", 0))] != HKDF:
+    if _KDFS[_require_int(policy.get("kdf", 0))] != HKDF:
         raise BadRequest("the backup's convergent encryption has a key derivation that is too short for it")
-    if any(_int(entry.get("convergent_version", 0)) != _CONVERGENT for entry in entries):
+    if any(_require_int(entry.get("convergent_version", 0)) != _CONVERGENT for entry in entries):
         raise BadRequest("the backup's convergent encryption is of an older version, which is not supported")
 
 
-def _stored(kind: Kind, entry: dict[str, Any]) -> Stored:
-    made = _material(kind, entry)
+def _read_version(kind: Kind, entry: dict[str, Any]) -> Stored:
+    made = _read_material(kind, entry)
     mac = made.secret if kind.family is Family.HMAC else decode_base64(entry["hmac_key"] or "")
     if not HMAC_KEY_BYTES_MIN <= len(mac) <= HMAC_KEY_BYTES_MAX:
         raise BadRequest("the backup has an HMAC key of the wrong length")
@@ -239,14 +239,14 @@ def _stored(kind: Kind, entry: dict[str, Any]) -> Stored:
     return Stored(type=kind.name, secret=made.secret, public=made.public, mac=mac, chain=chain)
 
 
-def _material(kind: Kind, entry: dict[str, Any]) -> Stored:
+def _read_material(kind: Kind, entry: dict[str, Any]) -> Stored:
     match kind.family:
         case Family.ECDSA:
-            return _ec(kind, entry)
+            return _read_ec_key(kind, entry)
         case Family.RSA:
-            return _rsa(kind, entry)
+            return _read_rsa_key(kind, entry)
         case Family.ED25519:
-            return _ed25519(entry)
+            return _read_ed25519_key(entry)
         case Family.AEAD | Family.HMAC:
             secret = decode_base64(entry["key"])
             sizes = {kind.key_bytes} if kind.key_bytes else range(HMAC_KEY_BYTES_MIN, HMAC_KEY_BYTES_MAX + 1)
@@ -255,7 +255,7 @@ def _material(kind: Kind, entry: dict[str, Any]) -> Stored:
             return Stored(type=kind.name, secret=secret)
 
 
-def _ed25519(entry: dict[str, Any]) -> Stored:
+def _read_ed25519_key(entry: dict[str, Any]) -> Stored:
     if not entry["key"]:
         raw = decode_base64(entry["public_key"])
         return Stored(type="ed25519", public=public_der(ed25519.Ed25519PublicKey.from_public_bytes(raw)))
@@ -266,23 +266,23 @@ def _ed25519(entry: dict[str, Any]) -> Stored:
     return made
 
 
-def _ec(kind: Kind, entry: dict[str, Any]) -> Stored:
+def _read_ec_key(kind: Kind, entry: dict[str, Any]) -> Stored:
     if kind.curve is None:
         raise BadRequest("the backup has numbers for a key without a curve")
-    numbers = ec.EllipticCurvePublicNumbers(_int(entry["ec_x"]), _int(entry["ec_y"]), kind.curve)
+    numbers = ec.EllipticCurvePublicNumbers(_require_int(entry["ec_x"]), _require_int(entry["ec_y"]), kind.curve)
     if entry["ec_d"] is None:
         return Stored(type=kind.name, public=public_der(numbers.public_key()))
-    private = ec.EllipticCurvePrivateNumbers(_int(entry["ec_d"]), numbers).private_key()
+    private = ec.EllipticCurvePrivateNumbers(_require_int(entry["ec_d"]), numbers).private_key()
     return Stored(type=kind.name, secret=private_der(private), public=public_der(private.public_key()))
 
 
-def _rsa(kind: Kind, entry: dict[str, Any]) -> Stored:
+def _read_rsa_key(kind: Kind, entry: dict[str, Any]) -> Stored:
     if (numbers := entry["rsa_key"]) is None:
         half = entry["rsa_public_key"]
-        public = rsa.RSAPublicNumbers(_int(half["E"]), _int(half["N"])).public_key()
+        public = rsa.RSAPublicNumbers(_require_int(half["E"]), _require_int(half["N"])).public_key()
         check_kind(kind, public)
         return Stored(type=kind.name, public=public_der(public))
-    d, (p, q) = _int(numbers["D"]), (_int(prime) for prime in numbers["Primes"])
+    d, (p, q) = _require_int(numbers["D"]), (_require_int(prime) for prime in numbers["Primes"])
     if max(number.bit_length() for number in (d, p, q)) > kind.bits:
         raise BadRequest(f"the backup has numbers that are too large for a key of type {kind.name}")
     made = rsa.RSAPrivateNumbers(
@@ -292,7 +292,7 @@ def _rsa(kind: Kind, entry: dict[str, Any]) -> Stored:
         rsa.rsa_crt_dmp1(d, p),
         rsa.rsa_crt_dmq1(d, q),
         rsa.rsa_crt_iqmp(p, q),
-        rsa.RSAPublicNumbers(_int(numbers["E"]), _int(numbers["N"])),
+        rsa.RSAPublicNumbers(_require_int(numbers["E"]), _require_int(numbers["N"])),
     )
     try:
         check_rsa_numbers(made)  # no test signature: a backup may have thousands of versions
@@ -303,22 +303,22 @@ def _rsa(kind: Kind, entry: dict[str, Any]) -> Stored:
     return Stored(type=kind.name, secret=private_der(private), public=public_der(private.public_key()))
 
 
-def _int(value: object) -> int:
+def _require_int(value: object) -> int:
     if not isinstance(value, int) or isinstance(value, bool):
         raise BadRequest("the backup has something else where a number belongs")
     return value
 
 
-def _bool(policy: dict[str, Any], name: str) -> bool:
+def _read_bool(policy: dict[str, Any], name: str) -> bool:
     value = policy.get(name, False)
     if not isinstance(value, bool):
         raise BadRequest("the backup has something else where true or false belongs")
     return value
 
 
-def _time(entry: dict[str, Any]) -> int:
+def _read_creation_time(entry: dict[str, Any]) -> int:
     """Return a version's creation time in microseconds, at full precision if the entry has it."""
-    seconds = _int(entry.get("creation_time", 0))
+    seconds = _require_int(entry.get("creation_time", 0))
     found = _read_time(str(entry.get("time", "")))
     return found if found // MICROSECONDS == seconds else max(0, min(seconds, 1 << 40)) * MICROSECONDS
 
@@ -337,7 +337,7 @@ def _read_time(text: str) -> int:
 def _read_stamp(value: object) -> Stamp | None:
     if not isinstance(value, dict):
         return None
-    return Stamp(_read_time(str(value["time"])), max(0, min(_int(value["version"]), NUMBER_MAX)))
+    return Stamp(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), NUMBER_MAX)))
 
 
 __all__ = ["read", "write"]

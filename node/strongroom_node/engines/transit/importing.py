@@ -35,7 +35,7 @@ _BASE_UNKNOWN: Final = "specified base key not found"
 _NOT_IMPORTED: Final = "the import_version endpoint can only be used with an imported key"
 
 
-async def _brought(engine: TransitEngine, request: Request, kind: Kind) -> Stored:
+async def _read_imported_version(engine: TransitEngine, request: Request, kind: Kind) -> Stored:
     """Read the key version from a request, given as a wrapped key or a public key. Raises BadRequest."""
     public = request.get("public_key", "")
     if not request.has("ciphertext"):
@@ -66,7 +66,7 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         raise BadRequest(
             "the import path cannot be used with an existing key; use import-version to rotate an existing imported key"
         )
-    stored = await _brought(engine, request, kind)
+    stored = await _read_imported_version(engine, request, kind)
     if derived and not stored.secret:
         raise BadRequest("a derived key cannot be imported as its public half")
     key = Key(
@@ -83,11 +83,11 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         auto_rotate=auto_rotate,
         key_size=len(stored.secret) if kind.family is Family.HMAC else 0,
     )
-    await _put_first(engine, name, key, stored)
+    await _store_new_key(engine, name, key, stored)
     return None
 
 
-async def _put_first(engine: TransitEngine, name: str, key: Key, stored: Stored) -> None:
+async def _store_new_key(engine: TransitEngine, name: str, key: Key, stored: Stored) -> None:
     with engine.view.transaction() as tx:
         if KEYS.get(tx, name) is not None:
             raise BadRequest(f"a key named {name} was made meanwhile")
@@ -103,17 +103,17 @@ async def import_version(engine: TransitEngine, request: Request) -> Response | 
         raise BadRequest(f"no key found with name {name}; to import a new key, use the import/ endpoint")
     if not key.imported:
         raise BadRequest(_NOT_IMPORTED)
-    stored = await _brought(engine, request, key.kind)
+    stored = await _read_imported_version(engine, request, key.kind)
     if key.derived and not stored.secret:
         raise BadRequest("a derived key cannot be imported as its public half")
     if "version" in request.fields:
-        await _complete(engine, name, key, int(request.fields["version"]), stored)
+        await _add_private_key(engine, name, key, int(request.fields["version"]), stored)
     else:
-        await _extend(engine, name, key, stored)
+        await _add_version(engine, name, key, stored)
     return None
 
 
-async def _extend(engine: TransitEngine, name: str, key: Key, stored: Stored) -> None:
+async def _add_version(engine: TransitEngine, name: str, key: Key, stored: Stored) -> None:
     """Add a version to an imported key, unless the key has been replaced since it was read.
 
     A private key that matches a public-only latest version completes that version instead of adding one.
@@ -132,7 +132,7 @@ async def _extend(engine: TransitEngine, name: str, key: Key, stored: Stored) ->
     await tx.commit()
 
 
-async def _complete(engine: TransitEngine, name: str, key: Key, number: int, brought: Stored) -> None:
+async def _add_private_key(engine: TransitEngine, name: str, key: Key, number: int, brought: Stored) -> None:
     """Add the private key to a public-only version, keeping its HMAC key and certificates."""
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
@@ -168,21 +168,21 @@ async def derive_key(engine: TransitEngine, request: Request) -> Response | None
         raise BadRequest(f"base key type {base.type} does not support key agreement")
     number = record.version_to_sign(base, int(fields.get("base_key_version", 0)))
     version = cast("ECDSAVersion", engine.version(base, number))
-    peer = _read_peer(peer_text, base.kind)
+    peer = _read_peer_key(peer_text, base.kind)
     agreed = await engine.system.run_blocking(partial(version.agree, peer))
     stored = versions.of_raw(kind, derive(HKDF, agreed, b"", kind.key_bytes))
     key = engine.key(name)
     if key is None:
         made = Key(id=new_id(), type=kind.name, created=(engine.now(),), imported=True)
-        await _put_first(engine, name, made, stored)
+        await _store_new_key(engine, name, made, stored)
     elif key.type != kind.name:
         raise BadRequest(f"key {name} is of type {key.type}, not {kind.name}")
     else:
-        await _extend(engine, name, key, stored)
+        await _add_version(engine, name, key, stored)
     return None
 
 
-def _read_peer(text: str, kind: Kind) -> ec.EllipticCurvePublicKey:
+def _read_peer_key(text: str, kind: Kind) -> ec.EllipticCurvePublicKey:
     if len(text) > PUBLIC_TEXT_BYTES_MAX:
         raise BadRequest(f"the peer public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
     try:

@@ -197,15 +197,15 @@ async def delete(engine: TransitEngine, request: Request) -> Response | None:
 
 async def soft_delete(engine: TransitEngine, request: Request) -> Response | None:
     """Soft-delete a key, which makes it unusable until it is restored."""
-    return await _put_aside(engine, request, True, "key was already marked as soft deleted")
+    return await _set_soft_deleted(engine, request, True, "key was already marked as soft deleted")
 
 
 async def restore_soft_deleted(engine: TransitEngine, request: Request) -> Response | None:
     """Restore a soft-deleted key."""
-    return await _put_aside(engine, request, False, "key was already restored")
+    return await _set_soft_deleted(engine, request, False, "key was already restored")
 
 
-async def _put_aside(engine: TransitEngine, request: Request, aside: bool, already: str) -> Response | None:
+async def _set_soft_deleted(engine: TransitEngine, request: Request, aside: bool, already: str) -> Response | None:
     name = checked_name(request.fields["name"])
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)

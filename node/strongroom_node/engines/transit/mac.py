@@ -50,11 +50,11 @@ def mac_algorithm(request: Request, *names: str) -> str:
     return str(name)
 
 
-def _made(version: KeyVersion, number: int, algorithm: str, text: str) -> Result:
+def _generate_mac(version: KeyVersion, number: int, algorithm: str, text: str) -> Result:
     return {"hmac": join(number, encode_base64(version.mac(algorithm, decoded(text, INPUT_INVALID))))}
 
 
-def _compared(version: KeyVersion, algorithm: str, text: str | None, body: str) -> Result:
+def _verify_mac(version: KeyVersion, algorithm: str, text: str | None, body: str) -> Result:
     given = decoded(body, "unable to decode verification HMAC as base64: ")
     return {"valid": hmac.compare_digest(version.mac(algorithm, decoded(text, INPUT_INVALID)), given)}
 
@@ -68,7 +68,7 @@ def prepare_verify_mac(engine: TransitEngine, key: Key, algorithm: str, text: st
         raise BadRequest("invalid HMAC: version is too new")
     if not record.is_readable(key, number):
         raise BadRequest("cannot verify HMAC: version is too old (disallowed by policy)")
-    return partial(_compared, engine.version(key, number), algorithm, text, body)
+    return partial(_verify_mac, engine.version(key, number), algorithm, text, body)
 
 
 async def make(engine: TransitEngine, request: Request) -> Response | None:
@@ -81,7 +81,7 @@ async def make(engine: TransitEngine, request: Request) -> Response | None:
     def prepare(text: str | None) -> Job:
         if text is None:
             raise BadRequest(_MISSING)
-        return partial(_made, version, number, algorithm, text)
+        return partial(_generate_mac, version, number, algorithm, text)
 
     if not is_batch(request):
         job = prepare(request.fields.get("input"))

@@ -96,9 +96,9 @@ class CipherVersion(KeyVersion):
 
     def __init__(self, stored: Stored) -> None:
         super().__init__(stored)
-        self._cipher = self._cipher_of(stored.secret)
+        self._cipher = self._create_cipher(stored.secret)
 
-    def _cipher_of(self, secret: bytes) -> AEADCipher:
+    def _create_cipher(self, secret: bytes) -> AEADCipher:
         make = self.kind.cipher
         if make is None:
             raise ValueError(f"{self.kind.name} is no cipher")
@@ -113,11 +113,11 @@ class CipherVersion(KeyVersion):
         if not key.derived:
             nonce = random(size)
         elif key.convergent:
-            derived = self._derive(key, context)
-            cipher = self._cipher_of(derived[:-NONCE_KEY_BYTES])
+            derived = self._derive_key(key, context)
+            cipher = self._create_cipher(derived[:-NONCE_KEY_BYTES])
             nonce = convergent_nonce(derived[-NONCE_KEY_BYTES:], plaintext, associated, size)
         else:
-            cipher = self._cipher_of(self._derive(key, context))
+            cipher = self._create_cipher(self._derive_key(key, context))
             nonce = random(size)
         return nonce + cipher.encrypt(nonce, plaintext, associated or None)  # None equals b"" and is 1/8 faster
 
@@ -128,13 +128,13 @@ class CipherVersion(KeyVersion):
             raise BadRequest("invalid ciphertext length")
         cipher = self._cipher
         if key.derived:
-            cipher = self._cipher_of(self._derive(key, context)[: self.kind.key_bytes])
+            cipher = self._create_cipher(self._derive_key(key, context)[: self.kind.key_bytes])
         try:
             return cipher.decrypt(blob[:size], blob[size:], associated or None)
         except InvalidTag:
             raise BadRequest("cipher: message authentication failed") from None
 
-    def _derive(self, key: Key, context: bytes) -> bytes:
+    def _derive_key(self, key: Key, context: bytes) -> bytes:
         if not context:
             raise BadRequest(CONTEXT_MISSING)
         size = self.kind.key_bytes + (NONCE_KEY_BYTES if key.convergent else 0)

@@ -108,15 +108,15 @@ def check_usable(key: Key) -> Key:
 
 def version_to_encrypt(key: Key, asked: int) -> int:
     """Validate and return the requested encryption version; 0 means the latest. Raises BadRequest."""
-    return _version_to_write(key, asked, "encryption")
+    return _select_write_version(key, asked, "encryption")
 
 
 def version_to_sign(key: Key, asked: int) -> int:
     """Validate and return the requested signing version; 0 means the latest. Raises BadRequest."""
-    return _version_to_write(key, asked, "signing")
+    return _select_write_version(key, asked, "signing")
 
 
-def _version_to_write(key: Key, asked: int, purpose: str) -> int:
+def _select_write_version(key: Key, asked: int, purpose: str) -> int:
     if asked == 0:
         return key.latest
     if asked < 0:

@@ -24,13 +24,13 @@ async def rotate_due(engine: TransitEngine) -> None:
             at, name = parse_due(entry)
             if at > now:
                 return
-            await _rotate(engine, at, name)
+            await _rotate_key(engine, at, name)
             after = entry
         if len(entries) < PAGE:
             return
 
 
-async def _rotate(engine: TransitEngine, at: int, name: str) -> None:
+async def _rotate_key(engine: TransitEngine, at: int, name: str) -> None:
     """Rotate one key if its index entry is current, or delete the entry if it is stale."""
     key = engine.key(name)
     stored = None

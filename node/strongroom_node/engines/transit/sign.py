@@ -60,7 +60,7 @@ def _decode_item(item: ToSign | ToVerify) -> tuple[bytes, bytes]:
     return decoded(item.input, INPUT_INVALID), decoded(item.context, CONTEXT_INVALID)
 
 
-def _signed(key: Key, version: SigningVersion, number: int, how: Signing, item: ToSign) -> Result:
+def _sign_item(key: Key, version: SigningVersion, number: int, how: Signing, item: ToSign) -> Result:
     data, context = _decode_item(item)
     signer = version.for_context(key, context)
     signature = signer.sign(data, how)
@@ -71,7 +71,7 @@ def _signed(key: Key, version: SigningVersion, number: int, how: Signing, item: 
     return result
 
 
-def _verified(key: Key, version: SigningVersion, body: str, how: Signing, item: ToVerify) -> Result:
+def _verify_item(key: Key, version: SigningVersion, body: str, how: Signing, item: ToVerify) -> Result:
     data, context = _decode_item(item)
     try:
         signature = decode_base64url(body) if how.is_jws else decode_base64(body)
@@ -92,13 +92,13 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     is_slow = kind.is_slow or kind.is_rsa
     if not is_batch(request):
         item = ToSign(input=request.fields.get("input"), context=request.fields.get("context"))
-        job = partial(_signed, key, version, number, how, item)
+        job = partial(_sign_item, key, version, number, how, item)
         return Response(data=await run_one(engine, request, job, is_slow=is_slow))
 
     def prepare(item: ToSign) -> Job:
         if item.input is None:
             raise BadRequest("missing input")
-        return partial(_signed, key, version, number, how, item)
+        return partial(_sign_item, key, version, number, how, item)
 
     items = read_items(request, ToSign)
     results, _ = await run_many(
@@ -118,7 +118,7 @@ def _prepare_verify(engine: TransitEngine, key: Key, how: Signing, item: ToVerif
         raise BadRequest("invalid signature: version is too new")
     if not record.is_readable(key, number):
         raise BadRequest(TOO_OLD)
-    return partial(_verified, key, cast("SigningVersion", engine.version(key, number)), body, how, item)
+    return partial(_verify_item, key, cast("SigningVersion", engine.version(key, number)), body, how, item)
 
 
 async def verify(engine: TransitEngine, request: Request) -> Response | None:
@@ -140,7 +140,7 @@ async def verify(engine: TransitEngine, request: Request) -> Response | None:
 
 async def _verify_batch(engine: TransitEngine, request: Request, how: Signing) -> Response:
     items = read_items(request, ToVerify)
-    has_signatures = _what_to_verify(items)
+    has_signatures = _is_signature_batch(items)
     key = engine.usable(request.fields["name"], "signature verification key not found")
     if has_signatures and not key.kind.signs:
         raise BadRequest(f"key type {key.type} does not support verification")
@@ -171,7 +171,7 @@ async def _verify_batch(engine: TransitEngine, request: Request, how: Signing) -
     return answer(results)
 
 
-def _what_to_verify(items: list[ToVerify]) -> bool:
+def _is_signature_batch(items: list[ToVerify]) -> bool:
     """Return True if the items have signatures, or False if they have HMACs. Raise BadRequest for a mixture."""
     signatures = sum(item.signature is not None for item in items)
     macs = sum(item.signature is None and item.hmac is not None for item in items)

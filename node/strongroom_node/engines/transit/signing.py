@@ -78,10 +78,12 @@ def read_signing(request: Request) -> Signing:
         algorithm = None
     elif (algorithm := HASHES.get(name)) is None:
         raise BadRequest(f'invalid hash algorithm "{name[:32]}"')
-    return Signing(algorithm, prehashed, scheme or "pss", _salt(request.get("salt_length", "auto")), form == "jws")
+    return Signing(
+        algorithm, prehashed, scheme or "pss", _parse_salt_length(request.get("salt_length", "auto")), form == "jws"
+    )
 
 
-def _salt(text: str) -> int:
+def _parse_salt_length(text: str) -> int:
     word = text.lower()
     if word == "auto":
         return SALT_AUTO

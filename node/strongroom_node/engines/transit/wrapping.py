@@ -191,11 +191,11 @@ async def wrapped_export(engine: TransitEngine, request: Request) -> Response | 
     public = cast("rsa.RSAPublicKey", cast("RSAVersion", engine.version(target, target.latest)).public())
     numbers = asked_versions(key, cast("str | None", fields.get("version")))
     secrets = [(number, material(engine.stored(key, number))) for number in numbers]
-    wrapped = await engine.system.run_blocking(_wrap_all, public, secrets, algorithm)
+    wrapped = await engine.system.run_blocking(_wrap_versions, public, secrets, algorithm)
     return Response(data={"name": fields["source"], "type": key.type, "keys": wrapped})
 
 
-def _wrap_all(
+def _wrap_versions(
     target: rsa.RSAPublicKey, secrets: list[tuple[int, bytes]], algorithm: hashes.HashAlgorithm
 ) -> dict[str, str]:
     return {str(number): encode_base64(wrap(target, secret, algorithm)) for number, secret in secrets}

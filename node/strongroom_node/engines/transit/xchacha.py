@@ -44,11 +44,11 @@ class XChaCha20Poly1305:
 
     def encrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
         """Return the ciphertext followed by the tag."""
-        return self._inner(nonce).encrypt(_inner_nonce(nonce), data, associated_data)
+        return self._inner(nonce).encrypt(_build_inner_nonce(nonce), data, associated_data)
 
     def decrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
         """Return the plaintext. Raises InvalidTag."""
-        return self._inner(nonce).decrypt(_inner_nonce(nonce), data, associated_data)
+        return self._inner(nonce).decrypt(_build_inner_nonce(nonce), data, associated_data)
 
     def _inner(self, nonce: bytes) -> ChaCha20Poly1305:
         if len(nonce) != NONCE_BYTES:
@@ -56,5 +56,5 @@ class XChaCha20Poly1305:
         return ChaCha20Poly1305(hchacha20(self._key, nonce[:16]))
 
 
-def _inner_nonce(nonce: bytes) -> bytes:
+def _build_inner_nonce(nonce: bytes) -> bytes:
     return b"\x00\x00\x00\x00" + nonce[16:]
