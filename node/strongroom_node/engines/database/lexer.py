@@ -83,7 +83,11 @@ _PASSWORD_CLAUSE: Final = re.compile(
 _ROLE_STATEMENT: Final = re.compile(r"\b(?:CREATE|ALTER)\s++(?:ROLE|USER|GROUP)\s++(?!MAPPING\b)", re.IGNORECASE)
 _BEFORE_CODE: Final = re.compile(r"\b(?:(?:DO|AS|LANGUAGE\s++\S++)\s*+\Z|EXECUTE\b)", re.IGNORECASE)
 _BEFORE_LITERAL: Final = re.compile(r"\b(?:PASSWORD|UNTIL|IS)\s*+\Z", re.IGNORECASE)
-_SQL_START: Final = re.compile(r"\s*+(?:CREATE|ALTER|DROP|GRANT|REVOKE|REASSIGN|SELECT|BEGIN|DO)\s", re.IGNORECASE)
+_SQL_START: Final = re.compile(
+    r"\s*+(?:--|/\*|(?:ALTER|BEGIN|CALL|COMMENT|CREATE|DECLARE|DELETE|DO|DROP|GRANT|INSERT|REASSIGN|REVOKE|SELECT|SET"
+    r"|UPDATE|WITH)[\s;])",
+    re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -144,3 +144,17 @@ def test_rights_on_all_tables_are_noticed():
     assert grants_on_all("GRANT SELECT ON ALL TABLES IN SCHEMA public TO a")
     assert not grants_on_all("REVOKE SELECT ON ALL TABLES IN SCHEMA public FROM a")
     assert not grants_on_all("ON ALL a IN SCHEMA " * 20_000), "and that is found at once"
+
+
+@pytest.mark.parametrize(
+    ("body", "expected"),
+    [
+        ("DELETE FROM t WHERE u = '{{name}}'", "DELETE FROM t WHERE u = 'o''b'"),
+        ("-- all workers\nDROP ROLE {{name}}", '-- all workers\nDROP ROLE "o\'b"'),
+        ("SET ROLE shop; GRANT shop TO {{name}}", 'SET ROLE shop; GRANT shop TO "o\'b"'),
+        ("user {{name}}", "user o'b"),
+    ],
+)
+def test_values_are_quoted_in_sql_that_is_passed_to_a_function(body, expected):
+    [statement] = read([f"SELECT run($q${body}$q$)"], POSTGRESQL)
+    assert statement.fill({"name": "o'b"}) == f"SELECT run($q${expected}$q$)"
