@@ -91,8 +91,9 @@ class Revocation:
         # An open transaction keeps its cursors, and its prepared statements read new rows with the cached privileges.
         if others := [user.oid for user in users if user.oid not in unsafe]:
             unsafe |= {oid for (oid,) in await self._session.query(catalog.USERS_IN_TRANSACTION, others)}
-        if await self._end_sessions([user for user in users if user.oid in unsafe]):
-            users = await self._load_users()
+        if unsafe:
+            await self._end_sessions([user for user in users if user.oid in unsafe])
+            users = await self._load_users()  # DROP OWNED would destroy what a session created just before it exited
         return users, error
 
     async def _load_users(self) -> list[User]:
