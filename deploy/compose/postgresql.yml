@@ -1,5 +1,5 @@
 # Two nodes on one PostgreSQL, configured by VAULT_LOCAL_CONFIG alone: `docker compose -f deploy/compose/postgresql.yml up -d`
-# Change the password in both places before anything real is stored.
+# Change the password in both places before you store real secrets.
 x-node: &node
   image: strongroom
   build: {context: ../.., dockerfile: deploy/container/Containerfile}

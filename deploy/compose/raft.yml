@@ -1,4 +1,4 @@
-# Three nodes and a balancer on one machine: `docker compose -f deploy/compose/raft.yml up -d`, then
+# Three nodes and a load balancer on one machine: `docker compose -f deploy/compose/raft.yml up -d`, then
 #   export VAULT_ADDR=http://127.0.0.1:8200
 #   docker compose -f deploy/compose/raft.yml exec one vault operator init
 #   docker compose -f deploy/compose/raft.yml exec one vault operator unseal      (three times; the same on two and three)

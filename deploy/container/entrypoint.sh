@@ -1,10 +1,10 @@
 #!/bin/sh
-# What a container runs: `server ...`, flags of it, another command of `vault`, or a whole command line.
-# VAULT_LOCAL_CONFIG needs nothing here: the server reads it itself.
+# Accepts `server ...`, server flags, another `vault` subcommand, or a full command line.
+# The server reads VAULT_LOCAL_CONFIG itself.
 set -eu
 
 server() {
-    # With -dev it has to be reached from outside the container.
+    # A -dev server must be reachable from outside the container.
     VAULT_DEV_LISTEN_ADDRESS=${VAULT_DEV_LISTEN_ADDRESS:-0.0.0.0:8200}
     export VAULT_DEV_LISTEN_ADDRESS
     exec vault server "-config=${VAULT_CONFIG_DIR:-/vault/config}" "$@"

@@ -1,3 +1,3 @@
 #!/bin/sh
-# Healthy is a server that answers, sealed or not: a restart opens none. `vault status` ends with 1 if nobody answers.
+# A sealed server counts as healthy, because a restart would not unseal it. `vault status` exits with 1 if it is unreachable.
 vault status -tls-skip-verify >/dev/null 2>&1 || [ $? -eq 2 ]

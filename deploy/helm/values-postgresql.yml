@@ -1,7 +1,7 @@
-# Three nodes on one PostgreSQL, for the chart hashicorp/vault. Their disks hold copies only.
+# Three nodes on one PostgreSQL database, for the hashicorp/vault chart. Their disks hold only local copies.
 #   kubectl create secret generic vault-database --from-literal=url='postgres://vault:PASSWORD@HOST:5432/vault?sslmode=verify-full'
 #   helm install vault hashicorp/vault -f values-postgresql.yml
-# TLS as in values-raft.yml.
+# Configure TLS as in values-raft.yml.
 global:
   tlsDisable: false
 
@@ -27,7 +27,7 @@ server:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
         capabilities: {drop: ["ALL"]}
-  # The chart gives /vault/data a claim with raft only; a copy that is gone is loaded again.
+  # The chart creates a volume claim for /vault/data only with Raft. A lost local copy is reloaded from the database.
   volumes: [{name: tmp, emptyDir: {}}, {name: data, emptyDir: {}}]
   volumeMounts: [{name: tmp, mountPath: /tmp}, {name: data, mountPath: /vault/data}]
   terminationGracePeriodSeconds: 30

@@ -1,8 +1,8 @@
-# Three nodes with storage of their own, for the chart hashicorp/vault:
+# Three nodes with Raft storage, for the hashicorp/vault chart:
 #   kubectl create secret generic vault-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
 #   helm install vault hashicorp/vault -f values-raft.yml
-# The certificate names vault, vault-active, 127.0.0.1 and each pod: vault-0.vault-internal and so on. Not *.vault-internal: OpenSSL
-# takes no wildcard before a single label, so pods would not join.
+# The certificate needs SANs for vault, vault-active, 127.0.0.1 and each pod (vault-0.vault-internal and so on). Do not use
+# *.vault-internal: OpenSSL rejects a wildcard before a single label, so the pods could not join.
 global:
   tlsDisable: false
 
@@ -27,9 +27,9 @@ server:
   # The chart writes its configuration there.
   volumes: [{name: tmp, emptyDir: {}}]
   volumeMounts: [{name: tmp, mountPath: /tmp}]
-  # The chart sleeps for five seconds before it stops a server, whose requests may then take five to end.
+  # The chart sleeps for five seconds before it stops a server, and requests in flight then get five more to finish.
   terminationGracePeriodSeconds: 30
-  # Ready is an unsealed server. Alive is one that answers: restarting a sealed one opens nothing.
+  # Readiness needs an unsealed server. Liveness needs only a response, because a restart would not unseal it.
   readinessProbe:
     enabled: true
     path: /v1/sys/health?standbyok=true

@@ -1,8 +1,8 @@
-# Scrapes the nodes, and reads the alerts beside this file. A listener shows its metrics to everybody with
+# Scrapes the nodes and loads the alerts in rules.yml. To serve metrics without a token, add to the listener:
 #   telemetry { unauthenticated_metrics_access = true }
-# Else give Prometheus a token whose policy is  path "sys/metrics" { capabilities = ["read"] }  and name its file below. Then
-# sealed nodes, and those without a majority, look as if they were down, since they cannot look the token up.
-# The servers need  telemetry { disable_hostname = true },  or names contain those of machines.
+# Otherwise give Prometheus a token with the policy  path "sys/metrics" { capabilities = ["read"] }  and set its file below.
+# Nodes that are sealed or have no quorum then appear to be down, because they cannot validate the token.
+# The servers need  telemetry { disable_hostname = true },  or metric names include the hostname.
 global:
   scrape_interval: 10s
   evaluation_interval: 10s

@@ -1,4 +1,4 @@
-# Alerts, each with a page of its name in ../runbooks. `promtool test rules rules_test.yml` tries them.
+# Each alert has a runbook of the same name in ../runbooks. Test them with `promtool test rules rules_test.yml`.
 groups:
   - name: strongroom
     rules:
@@ -6,22 +6,22 @@ groups:
         expr: up{job="strongroom"} == 0
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} does not answer", runbook: runbooks/StrongroomNodeDown.md}
+        annotations: {summary: "{{ $labels.instance }} is unreachable", runbook: runbooks/StrongroomNodeDown.md}
       - alert: StrongroomNodeSealed
         expr: vault_core_unsealed == 0
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} is sealed and serves nobody", runbook: runbooks/StrongroomNodeSealed.md}
+        annotations: {summary: "{{ $labels.instance }} is sealed", runbook: runbooks/StrongroomNodeSealed.md}
       - alert: StrongroomNoActiveNode
         expr: sum by (job) (vault_core_active) == 0 or absent(vault_core_active)
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "no node is active: nothing can be written, and most reads fail", runbook: runbooks/StrongroomNoActiveNode.md}
+        annotations: {summary: "no node is active: all writes and most reads fail", runbook: runbooks/StrongroomNoActiveNode.md}
       - alert: StrongroomNoFailureTolerance
         expr: max by (job) (vault_autopilot_failure_tolerance) == 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "the next node that fails stops the cluster", runbook: runbooks/StrongroomNoFailureTolerance.md}
+        annotations: {summary: "the cluster loses its quorum if one more node fails", runbook: runbooks/StrongroomNoFailureTolerance.md}
       - alert: StrongroomElections
         expr: sum by (job) (increase(vault_raft_state_candidate[1h])) > 3
         labels: {severity: warning}
@@ -30,51 +30,51 @@ groups:
         expr: vault_core_handle_request{quantile="0.99"} > 1000
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "one request in a hundred takes {{ $value | humanize }} ms on {{ $labels.instance }}", runbook: runbooks/StrongroomSlow.md}
+        annotations: {summary: "p99 request latency is {{ $value | humanize }} ms on {{ $labels.instance }}", runbook: runbooks/StrongroomSlow.md}
       - alert: StrongroomDiskFull
         expr: vault_raft_disk_full == 1
         labels: {severity: critical}
-        annotations: {summary: "the disk of {{ $labels.instance }} is full or nearly so", runbook: runbooks/StrongroomDiskFull.md}
+        annotations: {summary: "the disk of {{ $labels.instance }} is full or nearly full", runbook: runbooks/StrongroomDiskFull.md}
       - alert: StrongroomAuditRefuses
         expr: increase(vault_audit_log_request_failure[5m]) + increase(vault_audit_log_response_failure[5m]) > 0
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} refuses requests, since it cannot keep their audit records", runbook: runbooks/StrongroomAuditRefuses.md}
+        annotations: {summary: "{{ $labels.instance }} rejects requests because it cannot write audit records", runbook: runbooks/StrongroomAuditRefuses.md}
       - alert: StrongroomAuditBehind
         expr: vault_audit_device_lag > 60
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "the audit device {{ $labels.device }} has taken nothing for {{ $value | humanizeDuration }}", runbook: runbooks/StrongroomAuditBehind.md}
+        annotations: {summary: "the audit device {{ $labels.device }} has accepted no records for {{ $value | humanizeDuration }}", runbook: runbooks/StrongroomAuditBehind.md}
       - alert: StrongroomBackupMissing
         expr: |-
           time() - max(vault_autosnapshots_last_success_time or strongroom_backup_success_time) > 129600
           or absent(vault_autosnapshots_last_success_time or strongroom_backup_success_time) and on() vault_core_active == 1
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "there is no backup of the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
+        annotations: {summary: "no backup was saved in the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
       - alert: StrongroomSealAway
         expr: vault_seal_unreachable_time > 3600000
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} would stay sealed after a restart: its seal has not answered for an hour", runbook: runbooks/StrongroomSealAway.md}
+        annotations: {summary: "{{ $labels.instance }} would stay sealed after a restart: its KMS has been unavailable for an hour", runbook: runbooks/StrongroomSealAway.md}
       - alert: StrongroomCertificateEnds
-        # Two weeks, or the last quarter of a shorter life: who renews in time does so in the last third.
+        # Two weeks, or the last quarter of a shorter lifetime: automatic renewal starts in the last third.
         expr: |-
           vault_listener_certificate_ends - time()
           < clamp_max((vault_listener_certificate_ends - vault_listener_certificate_begins) / 4, 14 * 86400)
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "the certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}", runbook: runbooks/StrongroomCertificateEnds.md}
+        annotations: {summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}", runbook: runbooks/StrongroomCertificateEnds.md}
       - alert: StrongroomSecretsNotRevoked
         expr: max by (job) (vault_expire_num_irrevocable_leases) > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $value }} secrets could not be taken back", runbook: runbooks/StrongroomSecretsNotRevoked.md}
+        annotations: {summary: "{{ $value }} leases could not be revoked", runbook: runbooks/StrongroomSecretsNotRevoked.md}
       - alert: StrongroomConnectionDown
         expr: vault_connections_up == 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "a system outside does not answer {{ $labels.instance }}, so its secrets are neither made nor revoked", runbook: runbooks/StrongroomConnectionDown.md}
+        annotations: {summary: "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials", runbook: runbooks/StrongroomConnectionDown.md}
       - alert: StrongroomStrangers
         expr: rate(vault_raft_connections_refused[10m]) > 0.1
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "somebody who is no member calls the cluster port of {{ $labels.instance }}", runbook: runbooks/StrongroomStrangers.md}
+        annotations: {summary: "the cluster port of {{ $labels.instance }} is rejecting connections from non-members", runbook: runbooks/StrongroomStrangers.md}

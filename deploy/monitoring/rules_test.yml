@@ -1,4 +1,4 @@
-# promtool test rules rules_test.yml: each alert has to come of what it is about, and of nothing in a healthy cluster.
+# promtool test rules rules_test.yml: each alert must fire for its cause, and none in a healthy cluster.
 rule_files: [rules.yml]
 evaluation_interval: 1m
 tests:
@@ -10,7 +10,7 @@ tests:
         alertname: StrongroomNodeDown
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", severity: warning}
-            exp_annotations: {summary: "one:8200 does not answer", runbook: runbooks/StrongroomNodeDown.md}
+            exp_annotations: {summary: "one:8200 is unreachable", runbook: runbooks/StrongroomNodeDown.md}
   - interval: 1m
     input_series:
       - {series: 'vault_core_unsealed{job="strongroom", instance="one:8200"}', values: '1 1 0x30'}
@@ -19,7 +19,7 @@ tests:
         alertname: StrongroomNodeSealed
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", severity: warning}
-            exp_annotations: {summary: "one:8200 is sealed and serves nobody", runbook: runbooks/StrongroomNodeSealed.md}
+            exp_annotations: {summary: "one:8200 is sealed", runbook: runbooks/StrongroomNodeSealed.md}
   - interval: 1m
     input_series:
       - {series: 'vault_core_active{job="strongroom", instance="one:8200"}', values: '1 1 0x30'}
@@ -29,7 +29,7 @@ tests:
         alertname: StrongroomNoActiveNode
         exp_alerts:
           - exp_labels: {job: strongroom, severity: critical}
-            exp_annotations: {summary: "no node is active: nothing can be written, and most reads fail", runbook: runbooks/StrongroomNoActiveNode.md}
+            exp_annotations: {summary: "no node is active: all writes and most reads fail", runbook: runbooks/StrongroomNoActiveNode.md}
   - interval: 1m
     input_series:
       - {series: 'vault_autopilot_failure_tolerance{job="strongroom", instance="one:8200"}', values: '1 1 0x30'}
@@ -38,7 +38,7 @@ tests:
         alertname: StrongroomNoFailureTolerance
         exp_alerts:
           - exp_labels: {job: strongroom, severity: warning}
-            exp_annotations: {summary: "the next node that fails stops the cluster", runbook: runbooks/StrongroomNoFailureTolerance.md}
+            exp_annotations: {summary: "the cluster loses its quorum if one more node fails", runbook: runbooks/StrongroomNoFailureTolerance.md}
   - interval: 1m
     input_series:
       - {series: 'vault_raft_state_candidate{job="strongroom", instance="one:8200"}', values: '1+1x70'}
@@ -56,7 +56,7 @@ tests:
         alertname: StrongroomSlow
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", quantile: "0.99", severity: warning}
-            exp_annotations: {summary: "one request in a hundred takes 1.5k ms on one:8200", runbook: runbooks/StrongroomSlow.md}
+            exp_annotations: {summary: "p99 request latency is 1.5k ms on one:8200", runbook: runbooks/StrongroomSlow.md}
   - interval: 1m
     input_series:
       - {series: 'vault_raft_disk_full{job="strongroom", instance="one:8200"}', values: '0 0 1x30'}
@@ -65,7 +65,7 @@ tests:
         alertname: StrongroomDiskFull
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", severity: critical}
-            exp_annotations: {summary: "the disk of one:8200 is full or nearly so", runbook: runbooks/StrongroomDiskFull.md}
+            exp_annotations: {summary: "the disk of one:8200 is full or nearly full", runbook: runbooks/StrongroomDiskFull.md}
   - interval: 1m
     input_series:
       - {series: 'vault_audit_log_request_failure{job="strongroom", instance="one:8200"}', values: '0 0 5x30'}
@@ -75,7 +75,7 @@ tests:
         alertname: StrongroomAuditRefuses
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", severity: critical}
-            exp_annotations: {summary: "one:8200 refuses requests, since it cannot keep their audit records", runbook: runbooks/StrongroomAuditRefuses.md}
+            exp_annotations: {summary: "one:8200 rejects requests because it cannot write audit records", runbook: runbooks/StrongroomAuditRefuses.md}
   - interval: 1m
     input_series:
       - {series: 'vault_audit_device_lag{job="strongroom", instance="one:8200", device="file/"}', values: '0 0 90x30'}
@@ -84,7 +84,7 @@ tests:
         alertname: StrongroomAuditBehind
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", device: "file/", severity: warning}
-            exp_annotations: {summary: "the audit device file/ has taken nothing for 1m 30s", runbook: runbooks/StrongroomAuditBehind.md}
+            exp_annotations: {summary: "the audit device file/ has accepted no records for 1m 30s", runbook: runbooks/StrongroomAuditBehind.md}
   - interval: 1m
     input_series:
       - {series: 'vault_autosnapshots_last_success_time{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '-200000x200'}
@@ -93,7 +93,7 @@ tests:
         alertname: StrongroomBackupMissing
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: "there is no backup of the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
+            exp_annotations: {summary: "no backup was saved in the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
   - interval: 1m
     input_series:
       - {series: 'vault_seal_unreachable_time{job="strongroom", instance="one:8200"}', values: '0 0 3600001x30'}
@@ -102,7 +102,7 @@ tests:
         alertname: StrongroomSealAway
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", severity: warning}
-            exp_annotations: {summary: "one:8200 would stay sealed after a restart: its seal has not answered for an hour", runbook: runbooks/StrongroomSealAway.md}
+            exp_annotations: {summary: "one:8200 would stay sealed after a restart: its KMS has been unavailable for an hour", runbook: runbooks/StrongroomSealAway.md}
   - interval: 1m
     input_series:
       - {series: 'vault_listener_certificate_ends{job="strongroom", instance="one:8200", listener="0.0.0.0:8200"}', values: '87300x30'}
@@ -112,7 +112,7 @@ tests:
         alertname: StrongroomCertificateEnds
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", listener: "0.0.0.0:8200", severity: warning}
-            exp_annotations: {summary: "the certificate of one:8200 ends in 1d 0h 0m 0s", runbook: runbooks/StrongroomCertificateEnds.md}
+            exp_annotations: {summary: "the certificate of one:8200 expires in 1d 0h 0m 0s", runbook: runbooks/StrongroomCertificateEnds.md}
   - interval: 1m
     input_series:
       - {series: 'vault_expire_num_irrevocable_leases{job="strongroom", instance="one:8200"}', values: '0 0 2x30'}
@@ -121,7 +121,7 @@ tests:
         alertname: StrongroomSecretsNotRevoked
         exp_alerts:
           - exp_labels: {job: strongroom, severity: warning}
-            exp_annotations: {summary: "2 secrets could not be taken back", runbook: runbooks/StrongroomSecretsNotRevoked.md}
+            exp_annotations: {summary: "2 leases could not be revoked", runbook: runbooks/StrongroomSecretsNotRevoked.md}
   - interval: 1m
     input_series:
       - {series: 'vault_connections_up{job="strongroom", instance="one:8200", mount="database/"}', values: '1 1 0x30'}
@@ -130,7 +130,7 @@ tests:
         alertname: StrongroomConnectionDown
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", mount: "database/", severity: warning}
-            exp_annotations: {summary: "a system outside does not answer one:8200, so its secrets are neither made nor revoked", runbook: runbooks/StrongroomConnectionDown.md}
+            exp_annotations: {summary: "one:8200 cannot reach an external system to issue or revoke credentials", runbook: runbooks/StrongroomConnectionDown.md}
   - interval: 1m
     input_series:
       - {series: 'vault_raft_connections_refused{job="strongroom", instance="one:8200"}', values: '0+60x60'}
@@ -139,8 +139,8 @@ tests:
         alertname: StrongroomStrangers
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", severity: warning}
-            exp_annotations: {summary: "somebody who is no member calls the cluster port of one:8200", runbook: runbooks/StrongroomStrangers.md}
-  # A healthy cluster: nothing.
+            exp_annotations: {summary: "the cluster port of one:8200 is rejecting connections from non-members", runbook: runbooks/StrongroomStrangers.md}
+  # A healthy cluster fires no alert.
   - interval: 1m
     input_series:
       - {series: 'up{job="strongroom", instance="one:8200"}', values: '1x30'}

@@ -1,12 +1,12 @@
 # The part of Patroni's configuration that a cluster with `storage "postgresql"` depends on.
 bootstrap:
   dcs:
-    # A write is acknowledged when a standby has it, and that standby is the one that is promoted. With `quorum` an old
-    # primary might still be confirmed by another one, and answer reads from the past.
+    # A write is acknowledged once a standby has it, and that standby is the one that is promoted. With `quorum`, another
+    # standby could still confirm an old primary, which would then serve stale reads.
     synchronous_mode: true
-    # Without a synchronous standby writes wait, rather than being on one disk only.
+    # Without a synchronous standby, writes block instead of being stored on only one disk.
     synchronous_mode_strict: true
-    # A replica that lacks acknowledged writes must not lead.
+    # A replica that lacks acknowledged writes must not be promoted.
     maximum_lag_on_failover: 0
     postgresql:
       parameters:

@@ -1,5 +1,5 @@
--- The tables of `storage "postgresql"` with the default setting table = "strongroom". A server makes them itself at its first
--- start, if its user may. With another name replace "strongroom_" here and in grants.sql.
+-- The tables of `storage "postgresql"` for the default table = "strongroom". The server creates them at its first start
+-- if its user has the privilege. For another table name, replace "strongroom_" here and in grants.sql.
 CREATE TABLE strongroom_lead (
   term bigint PRIMARY KEY, holder text NOT NULL, address text NOT NULL, renewed timestamptz NOT NULL,
   backend int NOT NULL, started timestamptz, history uuid NOT NULL, format int NOT NULL

@@ -1,18 +1,18 @@
 #!/bin/sh
-# Saves a snapshot, checks it, copies it away, deletes old ones, and writes down when that was.
+# Saves and verifies a snapshot, copies it elsewhere, deletes old ones, and records the time.
 #
-# Reads: VAULT_ADDR and the like; CREDENTIALS_DIRECTORY with role-id and secret-id of an AppRole;
-#   BACKUP_FOLDER   where snapshots are kept        (/var/lib/strongroom-backup)
-#   BACKUP_DAYS     for how long                    (30)
+# Reads: VAULT_ADDR and related variables; CREDENTIALS_DIRECTORY with role-id and secret-id of an AppRole;
+#   BACKUP_FOLDER   snapshot directory              (/var/lib/strongroom-backup)
+#   BACKUP_DAYS     retention in days               (30)
 #   BACKUP_COPY     a command that copies the file named by its last argument to another place: "cp -t /mnt/backups"
-#   BACKUP_METRICS  a file for node_exporter, whose alert tells of a backup that is missing
+#   BACKUP_METRICS  a file for node_exporter, used by the alert StrongroomBackupMissing
 set -eu
 umask 077
 
 folder=${BACKUP_FOLDER:-/var/lib/strongroom-backup}
 name=strongroom-$(date -u +%Y%m%dT%H%M%SZ).snap
 
-# Through a pipe: arguments can be read by everybody on this machine.
+# Use a pipe, because every user of this machine can read command arguments.
 VAULT_TOKEN=$(printf '{"role_id": "%s", "secret_id": "%s"}' \
     "$(cat "$CREDENTIALS_DIRECTORY/role-id")" "$(cat "$CREDENTIALS_DIRECTORY/secret-id")" |
     strongroom write -field=token auth/approle/login -)
@@ -29,7 +29,7 @@ find "$folder" -name 'strongroom-*.snap' -type f -mtime "+${BACKUP_DAYS:-30}" -d
 
 if [ -n "${BACKUP_METRICS:-}" ]; then
     cat >"$BACKUP_METRICS.new" <<END
-# HELP strongroom_backup_success_time Unix time of the last snapshot that was saved, checked and copied away.
+# HELP strongroom_backup_success_time Unix time of the last snapshot that was saved, verified and copied.
 # TYPE strongroom_backup_success_time gauge
 strongroom_backup_success_time $(date +%s)
 END

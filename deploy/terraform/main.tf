@@ -1,4 +1,4 @@
-# A team's place in the server: a mount, a policy, and a login for its programs.
+# A mount, a policy and an AppRole for one team.
 #   export VAULT_ADDR=... VAULT_TOKEN=...; terraform init && terraform apply -var team=shop
 terraform {
   required_providers {
@@ -10,7 +10,7 @@ terraform {
 }
 
 variable "team" {
-  description = "The name of the team: of its mount, its policy and its role."
+  description = "The team's name, used for its mount, policy and role."
   type        = string
 }
 
@@ -43,6 +43,6 @@ resource "vault_approle_auth_backend_role" "program" {
 }
 
 output "role_id" {
-  description = "What the team's programs log in with, beside a secret id."
+  description = "The role ID that the team's applications log in with, together with a secret ID."
   value       = vault_approle_auth_backend_role.program.role_id
 }

@@ -58,7 +58,7 @@ def test_each_alert_has_a_runbook_that_says_what_to_do():
         assert rule["annotations"]["runbook"] == f"runbooks/{name}.md"
         text = (RUNBOOKS / f"{name}.md").read_text()
         assert text.startswith(f"# {name}\n")
-        for part in ("**Means**", "**Look at**", "**Type**"):
+        for part in ("## Meaning", "## Diagnosis", "## Fix"):
             assert part in text, f"{name}: {part}"
 
 

@@ -1,4 +1,4 @@
-# A node of raft.yml; the environment says which one. Nothing leaves this machine, so there is no TLS between containers.
+# A node of raft.yml; environment variables set its identity. Traffic stays on this machine, so TLS is off.
 storage "raft" {
   path = "/vault/data"
   retry_join { leader_api_addr = "http://one:8200" }
@@ -10,7 +10,7 @@ listener "tcp" {
   address     = "0.0.0.0:8200"
   tls_disable = true
 
-  # The balancer says who the client is.
+  # The load balancer reports the client's address.
   proxy_protocol_behavior         = "allow_authorized"
   proxy_protocol_authorized_addrs = ["172.30.82.2/32"]
   telemetry { unauthenticated_metrics_access = true }
