@@ -88,7 +88,10 @@ def test_what_a_runbook_says_to_type_and_to_look_for_is_there(file):
 
 def test_who_is_on_call_may_do_what_the_runbooks_have_them_type():
     acl = compile_policies([parse_policy("on-call", CODE.search((RUNBOOKS / "README.md").read_text())[1])])
-    for_administrators = {("secrets", "disable"), ("operator", "seal")}
+    for_administrators = {
+        ("secrets", "disable"),
+        *(("operator", name) for name in ("seal", "change-seal", "generate-root")),
+    }
     for_anybody = {("status",), ("operator", "unseal"), ("operator", "diagnose"), ("print", "token")}
     typed = "\n".join(file.read_text() for file in RUNBOOKS.glob("Strongroom*.md"))
     tried = 0
