@@ -1,4 +1,4 @@
-"""The PKI engine: a mount is a certificate authority."""
+"""The PKI engine: each mount is a certificate authority (CA)."""
 
 from strongroom_node.engines.pki import (
     addresses,
@@ -25,7 +25,7 @@ from strongroom_node.sdk.engine import EngineType
 
 
 async def tend(engine: PKIEngine) -> None:
-    """What a mount does by time: lists that end soon, and what has ended."""
+    """Run a mount's periodic work: rebuild CRLs that expire soon, tidy, and delete expired ACME records."""
     await keep_current(engine)
     await tidy.tend(engine)
     await remove_due(engine)

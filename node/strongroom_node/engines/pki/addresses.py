@@ -1,4 +1,4 @@
-"""Addresses that stand in certificates, and where the mount is found from outside."""
+"""The AIA, CRL distribution point and OCSP URLs in certificates, and the mount's external URL."""
 
 import re
 from typing import Any, Final
@@ -30,7 +30,7 @@ _WORDS: Final = re.compile(r"[!-~]+")
 
 
 def is_url(text: str) -> bool:
-    """True for an address with a scheme and a host, or with a path where the scheme has no hosts."""
+    """Return whether the text is a URL with a scheme and either a host or an absolute path."""
     if len(text) > URL_BYTES_MAX or _WORDS.fullmatch(text) is None:
         return False
     try:
@@ -41,7 +41,7 @@ def is_url(text: str) -> bool:
 
 
 def fill(text: str, issuer: str, cluster: Cluster) -> str:
-    """An address with its templates filled in. Raises BadRequest for one without a value."""
+    """Expand the templates in a URL. Raise BadRequest if one has no value."""
     values = {"issuer_id": issuer, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
 
     def value_of(found: re.Match[str]) -> str:
@@ -53,7 +53,7 @@ def fill(text: str, issuer: str, cluster: Cluster) -> str:
 
 
 def filled(addresses: Addresses, issuer: str, cluster: Cluster) -> Addresses:
-    """Addresses as certificates have them. Raises BadRequest."""
+    """Return the URLs with their templates expanded, as they appear in certificates. Raises BadRequest."""
     if not addresses.enable_templating:
         return addresses
     lists: dict[str, Any] = {
@@ -71,7 +71,7 @@ def addresses_of(engine: PKIEngine, name: str, issuer: OpenIssuer) -> Addresses:
 
 
 def changed(before: Addresses, request: Request, templating: str) -> Addresses:
-    """Addresses as a request changes them. `templating` is the name of its flag. Raises BadRequest."""
+    """Apply a request's changes to the URLs. `templating` names the field that enables templates. Raises BadRequest."""
     given: dict[str, Any] = {name: tuple(request.fields[name]) for name in LISTS if request.has(name)}
     if request.has(templating):
         given["enable_templating"] = request.fields[templating]
@@ -90,12 +90,12 @@ def changed(before: Addresses, request: Request, templating: str) -> Addresses:
 
 
 async def read_urls(engine: PKIEngine, _request: Request) -> Response | None:
-    """The mount's addresses."""
+    """Return the mount's URLs."""
     return Response(data=records.shown(engine.mount_addresses()))
 
 
 async def write_urls(engine: PKIEngine, request: Request) -> Response | None:
-    """Change those that are given."""
+    """Update the URLs that the request provides."""
     after = await URLS.change(
         engine, request, lambda before, asked: changed(before or Addresses(), asked, "enable_templating")
     )
@@ -103,12 +103,12 @@ async def write_urls(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def read_cluster(engine: PKIEngine, _request: Request) -> Response | None:
-    """Where the mount is found."""
+    """Return the mount's external URLs."""
     return Response(data=_describe_cluster(engine.cluster()))
 
 
 async def write_cluster(engine: PKIEngine, request: Request) -> Response | None:
-    """Change what is given."""
+    """Update the external URLs that the request provides."""
     return Response(data=_describe_cluster(await CLUSTER.change(engine, request, _changed_cluster)))
 
 

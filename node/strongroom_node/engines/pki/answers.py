@@ -1,4 +1,4 @@
-"""Certificates, chains and keys as answers show them: in PEM, in one text together, or in DER."""
+"""Formatting of certificates, chains and keys for responses: PEM, PEM bundle or DER."""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -19,24 +19,27 @@ FIELDS: Final[dict[str, Field]] = {
 
 
 def check_format(form: str) -> str:
-    """The same format. Raises BadRequest if there is none like it."""
+    """Return the format name, or raise BadRequest if it is unknown."""
     if form not in FORMATS:
         raise BadRequest('the "format" path parameter must be "pem", "der", or "pem_bundle"')
     return form
 
 
 def chain_of(engine: PKIEngine, issuer: OpenIssuer) -> list[str]:
-    """The certificates from an issuer up to its root, in PEM."""
+    """Return the chain from an issuer up to its root, in PEM."""
     return texts_of(engine.way(issuer))
 
 
 def texts_of(way: Sequence[OpenIssuer], *, without_roots: bool = False) -> list[str]:
-    """The certificates of issuers, in PEM."""
+    """Return the certificates of the issuers in PEM, optionally without roots."""
     return [each.text for each in way if not (without_roots and each.certificate.subject == each.certificate.issuer)]
 
 
 def certificate_data(made: Issued, issuing: str, chain: Sequence[str], form: str) -> dict[str, Any]:
-    """A certificate, its issuer and the chain above it. `pem_bundle` puts the chain into `certificate` as well."""
+    """Build the response data for a certificate, its issuer and its chain.
+
+    With `pem_bundle`, the chain is also appended to `certificate`.
+    """
     own = pem("CERTIFICATE", made.der)
     if form == "der":
         own, issuing, chain = as_der(own), as_der(issuing), [as_der(text) for text in chain]
@@ -50,12 +53,12 @@ def certificate_data(made: Issued, issuing: str, chain: Sequence[str], form: str
 
 
 def as_der(text: str) -> str:
-    """What PEM has between its first and its last line: base64 of the DER."""
+    """Strip the header, footer and line breaks from PEM, which leaves the base64 of the DER."""
     return "".join(text.splitlines()[1:-1])
 
 
 def add_private_key(data: dict[str, Any], block: Block, kind: str, form: str) -> None:
-    """Show a private key too, also at the head of a bundle."""
+    """Add a private key to the response data, and also to the start of a PEM bundle."""
     data["private_key"] = encode_base64(block.der) if form == "der" else pem(*block)
     data["private_key_type"] = kind
     if form == "pem_bundle":

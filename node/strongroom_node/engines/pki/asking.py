@@ -1,4 +1,4 @@
-"""Convert a request and its CSR into the one form that `decide` takes."""
+"""Convert a request and its CSR into the single form that `decide` accepts."""
 
 from collections.abc import Awaitable, Mapping
 from ipaddress import ip_address
@@ -35,7 +35,7 @@ _LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * ASKED_CHARACTERS_MAX, "
 
 
 class _NameList(Text):
-    """Names with commas between them, which Vault declares as one string."""
+    """A comma-separated list of names, which Vault declares as one string."""
 
     __slots__ = ()
     is_comma_separated = True
@@ -141,10 +141,10 @@ def _decode_other_name(content: bytes) -> str:
 
 
 def filled_role(engine: PKIEngine, request: Request, role: Role) -> Role:
-    """The role with its templates filled in for the caller; a pattern without a value is left out.
+    """Return the role with its identity templates expanded for the caller, omitting patterns that have no value.
 
-    A value is part of a pattern then. Callers may choose theirs, so one with a * does not count, unless the role's
-    author wants that.
+    An expanded value becomes part of a pattern, and callers may control their values. A pattern is therefore omitted if
+    its value contains `*`, unless the role sets `allow_globs_in_identity_templates`.
     """
     if not (role.allowed_domains_template or role.allowed_uri_sans_template):
         return role

@@ -71,29 +71,29 @@ class Certificate:
 
     @cached_property
     def not_valid_before_utc(self) -> datetime:
-        """The start of the validity period."""
+        """Return the start of the validity period."""
         return _decode_time(der.unpack(self._validity, "the validity period", None, None)[0])
 
     @cached_property
     def not_valid_after_utc(self) -> datetime:
-        """The expiry."""
+        """Return the end of the validity period."""
         return _decode_time(der.unpack(self._validity, "the validity period", None, None)[1])
 
     @cached_property
     def extensions(self) -> ParsedExtensions:
-        """The extensions by OID; `extensions.py` decodes their values."""
+        """Return the extensions by OID; `extensions.py` decodes their values."""
         field = next((each for each in self._optional_fields if each.tag == _EXTENSIONS_TAG), None)
         return {} if field is None else parse_extensions(field.content)
 
     @property
     def is_ca(self) -> bool:
-        """Whether the basic constraints allow signing certificates."""
+        """Return whether the basic constraints allow signing certificates."""
         constraints = decode_basic_constraints(self.extensions)
         return constraints is not None and constraints.is_ca
 
     @property
     def public_key_algorithm_oid(self) -> x509.ObjectIdentifier:
-        """The algorithm of the subject's key."""
+        """Return the algorithm of the subject's key."""
         return decode_key_algorithm(self.key_info)
 
     def public_key(self) -> Public:
@@ -101,7 +101,7 @@ class Certificate:
         return load_public_key(self.key_info)
 
     def as_responder(self) -> x509.Certificate:
-        """Return a stand-in with only this certificate's key, which is all that the library's OCSP builder reads."""
+        """Return a stub certificate with only this one's key, which is all that the library's OCSP builder reads."""
         validity = der.element(der.SEQUENCE, der.time(0) * 2)
         fields = (der.integer(1), _ANY_ALGORITHM, EMPTY_NAME.encoded, validity, EMPTY_NAME.encoded, self.key_info.der)
         body = der.element(der.SEQUENCE, b"".join(fields))

@@ -1,4 +1,4 @@
-"""The one way from a decision to a certificate."""
+"""The single code path from an approved request to a signed certificate."""
 
 import msgspec
 
@@ -21,7 +21,7 @@ from strongroom_storage.transaction import Transaction
 
 
 class Issuing(msgspec.Struct, frozen=True):
-    """An issuer that may sign certificates, with all that the store says of it at one moment. `name` is its id."""
+    """A snapshot of an issuer that may sign certificates, with its signer, chain and URLs. `name` is its ID."""
 
     name: str
     issuer: OpenIssuer
@@ -32,7 +32,7 @@ class Issuing(msgspec.Struct, frozen=True):
 
 
 def issuing_by(engine: PKIEngine, reference: str) -> Issuing:
-    """The issuer that is meant. Raises BadRequest if there is none, or if it may not or cannot sign certificates."""
+    """Resolve an issuer reference for signing. Raise BadRequest if it is unknown or cannot issue certificates."""
     name = engine.find_issuer(reference)
     issuer = engine.issuer(name)
     signer, addresses = engine.signer(name, issuer, ISSUING), addresses_of(engine, name, issuer)
@@ -69,12 +69,12 @@ async def evaluate_role(
 def certify(
     by: Issuing, role: Role, allowed: Allowed, key: bytes, names: tuple[str, str], verbatim: CSR | None = None
 ) -> Steps[tuple[Issued, Write | None]]:
-    """Sign what was allowed, for a key in DER. The certificate, and what stores it; None if the role forbids that.
+    """Sign an approved certificate for a DER public key, and return it with a function that stores it.
 
-    Whoever has more to store, such as a lease, does it in the same transaction: else a crash between the two would
-    leave a certificate without its lease.
+    The function is None if the role sets `no_store`. A caller that also stores a lease must do so in the same
+    transaction; otherwise a crash could leave a certificate without its lease.
 
-    `names` are those of the role and of who asks; `verbatim` is a CSR whose subject and extensions are taken over.
+    `names` holds the names of the role and the requester. `verbatim` is a CSR whose subject and extensions are copied.
     """
     contents = leaf_contents(role, allowed, by.addresses, verbatim)
     yield
@@ -93,6 +93,6 @@ def certify(
 
 
 def require_issuing(tx: Transaction, issuer: str) -> None:
-    """Raise BadRequest if an issuer was revoked while it signed what is about to be stored."""
+    """Raise BadRequest if the issuer was revoked between signing a certificate and storing it."""
     if ISSUING not in open_issuer(tx, issuer).stored.usage:
         raise BadRequest("the issuer was revoked meanwhile; nothing was issued")

@@ -7,7 +7,7 @@ from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.subjects import DistinguishedName
 
 CHAIN_LENGTH_MAX: Final = 16
-"""Longer chains are taken by no verifier that we know of."""
+"""No known verifier accepts a longer chain."""
 
 Verified = dict[tuple[str, str], bool]
 """Results of signature checks, by the ids of the child and of the possible parent."""

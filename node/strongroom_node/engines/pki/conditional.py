@@ -1,4 +1,4 @@
-"""Public files that a client need not fetch again (RFC 9110, section 13.1.3)."""
+"""Conditional requests for public files, with If-Modified-Since (RFC 9110, section 13.1.3)."""
 
 from collections.abc import Callable
 from email.utils import formatdate, parsedate_to_datetime
@@ -11,22 +11,28 @@ from strongroom_node.sdk.response import Answer, Response, Stream
 HEADER: Final = "Last-Modified"
 
 SETTLED_SECONDS: Final = 10
-"""A file that changed less long ago has no time: it may change again in the same second, which nobody could see by the
-time. The clocks of nodes may differ by less."""
+"""A file that changed more recently gets no Last-Modified header.
+
+It could change again within the same second, which the timestamp would not show. Clock skew between nodes must be below
+this value.
+"""
 
 KEPT_MAX: Final = 2_000
-"""Files whose time is kept. All are dropped when there are more, and count as changed now."""
+"""Maximum number of cached modification times.
+
+When the cache is full it is cleared, and all files count as modified.
+"""
 
 
 class Seen(NamedTuple):
-    """A file as this node saw it first: what tells it from other versions, and when that was, in Unix seconds."""
+    """The version of a file, and when this node first saw that version, in Unix seconds."""
 
     version: object
     since: int
 
 
 def answer(engine: PKIEngine, request: Request, version: object, make: Callable[[], Answer | Stream]) -> Response:
-    """The file that `make` gives, or 304 for a client that has it. Two are the same if their versions are equal."""
+    """Return the file that `make` builds, or 304 if the client's copy is current. Equal versions mean equal content."""
     now, seen = engine.now(), engine.files.get(request.relative)
     if seen is None or seen.version != version:
         if len(engine.files) >= KEPT_MAX:
@@ -42,7 +48,7 @@ def answer(engine: PKIEngine, request: Request, version: object, make: Callable[
 
 
 def _has(request: Request, since: int) -> bool:
-    """True if the client has a copy that is as new. A date that cannot be read counts as none."""
+    """Return whether the client's copy is at least as recent as `since`. An unparsable date counts as absent."""
     text = request.headers.get("If-Modified-Since", "")
     try:
         return bool(text) and parsedate_to_datetime(text).timestamp() >= since

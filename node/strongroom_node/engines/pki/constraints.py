@@ -1,6 +1,6 @@
-"""What a role allows: the one place that says yes or no to a name. Pure.
+"""Role evaluation: the only module that decides whether a name is allowed. Pure.
 
-Everything that issues asks `decide`. It finds all refusals, in the order in which Vault looks for them.
+Every issuance path calls `decide`, which collects all violations in the order in which Vault checks them.
 """
 
 from collections.abc import Callable, Iterator
@@ -29,14 +29,14 @@ from strongroom_node.sdk.cidr import address_in
 from strongroom_node.sdk.globs import GlobIndex, matches_any
 
 NAMES_MAX: Final = 100
-"""Names of one certificate; each is an entry of the inventory."""
+"""Maximum names per certificate. Each name adds an entry to the inventory."""
 
 URI_BYTES_MAX: Final = 2048
 COMMON_NAME_CHARACTERS_MAX: Final = 64
 """RFC 5280, appendix A.1, ub-common-name."""
 
 ASKED_CHARACTERS_MAX: Final = 64 << 10
-"""Of all that a request names together: as much as a CSR may have. Each name is compared with each of the role's."""
+"""Limit on all names of a request together, equal to the CSR limit. Each name is compared with each role pattern."""
 
 RSA_BITS_MIN: Final = 2048
 
@@ -65,14 +65,14 @@ _NO_TIME: Final = Lifetime(0, 1)
 
 
 class KeyKind(msgspec.Struct, frozen=True):
-    """`rsa`, `ec` or `ed25519`, and its bits."""
+    """A key type (`rsa`, `ec` or `ed25519`) and its size in bits."""
 
     type: str
     bits: int
 
 
 class Asked(msgspec.Struct, frozen=True, kw_only=True):
-    """What a request and its CSR ask for, in one form. `source` says where the alternative names come from."""
+    """The names and validity requested by an API call and its CSR. `source` is the origin of the SANs."""
 
     common_name: str = ""
     serial_number: str = ""
@@ -88,13 +88,13 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
     exclude_common_name: bool = False
     source: str = "the API"
     keeps_subject: bool = False
-    """Whether the subject is the CSR's as it stands, so that none is written."""
+    """Whether the CSR's subject is copied verbatim instead of being built."""
     unsupported: tuple[str, ...] = ()
     """Types of the CSR's SANs that a role cannot validate, and that are therefore not issued."""
 
 
 class Allowed(msgspec.Struct, frozen=True, kw_only=True):
-    """What a certificate names, and for how long. `others` has numbers with values."""
+    """The approved names and validity period of a certificate. `others` holds otherName SANs as (OID, value)."""
 
     common_name: str
     serial_number: str
@@ -109,9 +109,9 @@ class Allowed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int) -> Allowed | tuple[Refusal, ...]:
-    """What is issued for a request, or every reason why nothing is.
+    """Evaluate a request against a role, and return what to issue or every reason for rejecting the request.
 
-    Templates of the role are filled in already; `display_name` is that of the caller's token.
+    The role's templates must already be expanded. `display_name` is the display name of the caller's token.
     """
     if _is_too_much(asked):
         return (_TOO_MANY,)
@@ -123,7 +123,7 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
         return judged[name]
 
     wanted, warnings, malformed = _classify_names(role, asked, rule_against)
-    # Most certificates have a common name and hosts alone, so only the rules of what is asked for are looked at.
+    # Most certificates have only a common name and DNS SANs, so skip the rules for name types that are absent.
     refusals = [] if asked.key is None else list(_key(role, asked.key))
     if not asked.common_name and role.require_cn:
         refusals.append(_NO_COMMON_NAME)
@@ -169,7 +169,7 @@ def is_expensive(role: Role, asked: Asked) -> bool:
 
 
 def _is_too_much(asked: Asked) -> bool:
-    """True for what no certificate can have, and what would take long to compare."""
+    """Return whether the request exceeds the limits on names, beyond which comparisons would take too long."""
     names = (*asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
     characters = len(asked.common_name) + len(asked.serial_number) + sum(map(len, names))
     return len(names) > NAMES_MAX or characters > ASKED_CHARACTERS_MAX
@@ -257,11 +257,11 @@ def _check_mailbox(name: str) -> str:
     return "" if is_mailbox(name) else f"{_NO_MAILBOX}: {name}"
 
 
-# --- the rules, one by one
+# --- individual rules
 
 
 def _key(role: Role, key: KeyKind) -> Iterator[Refusal]:
-    """The key of a CSR; one that is made here is as the role says."""
+    """Check the key of a CSR. A generated key always matches the role."""
     if role.key_type not in {"any", key.type}:
         yield Refusal(f"role requires keys of type {role.key_type}", f"key_type: the CSR's key is of type {key.type}")
     elif key.type == "rsa" and key.bits < RSA_BITS_MIN:
@@ -291,7 +291,7 @@ def _names(kind: str, names: tuple[str, ...], rule_against: Callable[[str], str]
 
 
 def name_refusal(role: Role, text: str, display_name: str) -> str:
-    """The rule that keeps out a host name or an email address; "" if the role allows it."""
+    """Return the rule that rejects a host name or an email address, or "" if the role allows it."""
     try:
         name = read_name(text)
     except NameInvalid as error:
@@ -396,7 +396,7 @@ def _others(role: Role, texts: tuple[str, ...]) -> Iterator[Refusal]:
 
 
 def read_other(text: str) -> tuple[str, str]:
-    """Number and value of `<oid>;UTF8:<value>`. Raises NameInvalid."""
+    """Parse `<oid>;UTF8:<value>` into the OID and the value. Raises NameInvalid."""
     number, semicolon, rest = text.partition(";")
     kind, colon, value = rest.partition(":")
     if not semicolon or not colon:
@@ -454,7 +454,7 @@ def _user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[Refusal]:
 
 
 def _size(asked: Asked, wanted: Allowed, times: Lifetime) -> Iterator[Refusal]:
-    """What no role can allow."""
+    """Check the limits that no role can lift: a valid period, the number of names and the common name's length."""
     if times.begins >= times.ends:
         relation = "equal to" if times.begins == times.ends else "later than"
         yield Refusal(

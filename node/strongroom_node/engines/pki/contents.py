@@ -29,7 +29,7 @@ from strongroom_node.engines.pki.subjects import EMPTY_NAME, encode_rdn
 from strongroom_node.sdk.errors import BadRequest
 
 ENCODED_MAX: Final = 512
-"""Roles and addresses whose encoding is kept: 1 MB at most, since a mount has few that are in use."""
+"""Number of roles and URL sets whose encoding is cached: at most 1 MB. A mount has few in active use."""
 
 _USAGES: Final = {name.lower(): name for name in KEY_USAGES}
 _EXTENDED: Final = {
@@ -79,11 +79,11 @@ _NOT_COPIED: Final = ISSUER_EXTENSIONS | {
 }
 
 Extensions = dict[x509.ObjectIdentifier, bytes]
-"""Extensions in DER, by their kind."""
+"""DER-encoded extensions by OID."""
 
 
 class Contents(msgspec.Struct, frozen=True):
-    """What a certificate says beside its key and its issuer. The subject is in DER; times are Unix seconds."""
+    """The contents of a certificate apart from its key and issuer. The subject is DER; times are Unix seconds."""
 
     subject: bytes
     begins: int
@@ -159,7 +159,7 @@ def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
 
 @lru_cache(maxsize=ENCODED_MAX)
 def address_extensions(addresses: Addresses) -> Extensions:
-    """Where the issuer, its lists and its OCSP server are. The same for many certificates, so leave it as it is."""
+    """Encode the AIA, CRL distribution points and freshest CRL extensions. The result is cached: do not modify it."""
     places = [(AuthorityInformationAccessOID.OCSP, url) for url in addresses.ocsp_servers]
     places += [(AuthorityInformationAccessOID.CA_ISSUERS, url) for url in addresses.issuing_certificates]
     made: Extensions = {}
@@ -208,7 +208,7 @@ def leaf_contents(role: Role, allowed: Allowed, addresses: Addresses, csr: CSR |
 
 
 def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
-    """Copy a CSR's extensions, except those that would make a CA of its sender or speak for the issuer."""
+    """Copy a CSR's extensions, except those that would make the requester a CA or that describe the issuer."""
     try:
         check_extensions(csr.extensions)
     except der.DERInvalid as error:

@@ -1,4 +1,4 @@
-"""Revocation lists as anybody fetches them, and how they are made."""
+"""The unauthenticated CRL endpoints, CRL rotation and the CRL configuration."""
 
 from collections.abc import AsyncIterator, Iterable
 from typing import Any, Final
@@ -30,13 +30,13 @@ DER: Final = "application/pkix-crl"
 PEM: Final = "application/x-pem-file"
 LABEL: Final = "X509 CRL"
 WHOLE_BYTES_MAX: Final = 1 << 20
-"""Of a list that is sent in one piece; longer ones are read while they are sent."""
+"""Maximum size of a DER CRL that is sent from memory. Larger ones are streamed from the store."""
 TEXT_BYTES_MAX: Final = 16 << 20
-"""Of a list that is sent as a text, which has to be whole in memory."""
+"""Maximum size of a CRL that is sent as PEM or JSON, which requires all of it in memory."""
 
 
 def _authority(engine: PKIEngine, request: Request) -> str:
-    """The authority that is asked for: the default issuer's, or that of the issuer in the URL. "" if there is none."""
+    """Return the ID of the CA of the URL's issuer or of the default issuer, or "" if there is no default."""
     reference = request.fields.get("issuer_ref", "default")
     if reference == "default" and not engine.issuers().default:
         return ""
@@ -49,14 +49,14 @@ def _size(head: ListHead) -> int:
 
 
 class _Pieces:
-    """A long list, read part by part. Its parts do not change, but for those that a later list leaves out."""
+    """A large CRL, streamed part by part. Parts are append-only, but a later CRL may delete them."""
 
     def __init__(self, engine: PKIEngine, authority: str, head: ListHead) -> None:
         self._left = _size(head)
         self._pieces = pieces(engine, authority, head)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        """The parts, in order."""
+        """Yield the parts in order. Raise Unavailable if one was deleted during the transfer."""
         for piece in self._pieces:
             self._left -= len(piece)
             yield piece
@@ -64,7 +64,7 @@ class _Pieces:
             raise Unavailable("the revocation list was replaced while it was sent")
 
     def close(self) -> None:
-        """Nothing is held."""
+        """Do nothing: the stream holds no resources."""
 
 
 async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
@@ -74,7 +74,7 @@ async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
 
 
 def _load_complete(engine: PKIEngine, request: Request) -> bytes:
-    """Return the complete CRL in DER, or b"" if there is none. Raises BadRequest if it is too large for one piece."""
+    """Return the complete CRL in DER, or b"" if there is none. Raise BadRequest if it is too large to buffer."""
     authority = _authority(engine, request)
     head = head_of(engine, authority) if authority else None
     if head is None:
@@ -85,7 +85,7 @@ def _load_complete(engine: PKIEngine, request: Request) -> bytes:
 
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
-    """The complete list in DER."""
+    """Return the complete CRL in DER."""
     authority = _authority(engine, request)
     head = head_of(engine, authority) if authority else None
     if head is not None and _size(head) > WHOLE_BYTES_MAX:
@@ -94,37 +94,37 @@ async def read_der(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
-    """The complete list in PEM."""
+    """Return the complete CRL in PEM."""
     return _serve_complete(engine, request, PEM)
 
 
 async def read_json(engine: PKIEngine, request: Request) -> Response | None:
-    """The complete list in an answer of the usual form."""
+    """Return the complete CRL as PEM in a JSON response."""
     return _data(_load_complete(engine, request))
 
 
 async def read_delta_der(engine: PKIEngine, request: Request) -> Response | None:
-    """What was revoked since the complete list, in DER."""
+    """Return the delta CRL, with the revocations since the complete CRL, in DER."""
     return await _serve_delta(engine, request, DER)
 
 
 async def read_delta_pem(engine: PKIEngine, request: Request) -> Response | None:
-    """The same in PEM."""
+    """Return the delta CRL in PEM."""
     return await _serve_delta(engine, request, PEM)
 
 
 async def read_delta_json(engine: PKIEngine, request: Request) -> Response | None:
-    """The same in an answer of the usual form."""
+    """Return the delta CRL as PEM in a JSON response."""
     return _data(await _load_delta(engine, request))
 
 
 async def read_text(engine: PKIEngine, request: Request) -> Response | None:
-    """An issuer's complete list in an answer of the usual form."""
+    """Return an issuer's complete CRL as PEM in a JSON response."""
     return _describe_issuer_crl(request, _load_complete(engine, request))
 
 
 async def read_delta_text(engine: PKIEngine, request: Request) -> Response | None:
-    """The same of the latest changes."""
+    """Return an issuer's delta CRL as PEM in a JSON response."""
     return _describe_issuer_crl(request, await _load_delta(engine, request))
 
 
@@ -168,12 +168,12 @@ def _data(der: bytes) -> Response:
 
 
 async def rotate(engine: PKIEngine, _request: Request) -> Response | None:
-    """Make all complete lists anew."""
+    """Rebuild all complete CRLs."""
     return await _each(engine, delta=False)
 
 
 async def rotate_delta(engine: PKIEngine, _request: Request) -> Response | None:
-    """Make all deltas anew."""
+    """Rebuild all delta CRLs."""
     if not engine.list_config().enable_delta:
         return Response(
             data={"success": True},
@@ -193,12 +193,12 @@ async def _each(engine: PKIEngine, *, delta: bool) -> Response:
 
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
-    """How lists are made."""
+    """Return the CRL configuration."""
     return Response(data=records.shown(engine.list_config()))
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
-    """Change what is given."""
+    """Update the CRL settings that the request provides, and rebuild the CRLs if the change affects them."""
     before = engine.list_config()
     after = await LIST_CONFIG.change(engine, request, _apply_request)
     response = Response(data=records.shown(after), warnings=warn_of_inert_settings(request, after, _INERT))
@@ -211,14 +211,14 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 def _apply_request(before: ListConfig | None, request: Request) -> ListConfig:
     before = before or ListConfig()
-    limit = request.get("max_crl_entries", 0)  # as in Vault, values that mean nothing leave the setting unchanged
+    limit = request.get("max_crl_entries", 0)  # as in Vault, invalid values leave the setting unchanged
     return checked(
         updated(before, request, max_crl_entries=limit if limit > 0 or limit == -1 else before.max_crl_entries)
     )
 
 
 def checked(config: ListConfig) -> ListConfig:
-    """The same settings, if they fit together. Raises BadRequest."""
+    """Validate the CRL configuration and return it. Raises BadRequest."""
     seconds = {
         name: _seconds(name, getattr(config, name))
         for name in ("expiry", "ocsp_expiry", "auto_rebuild_grace_period", "delta_rebuild_interval")
@@ -281,7 +281,7 @@ def _paths() -> Iterable[Path]:
     for prefix, fields in (("", {}), ("issuer/{issuer_ref}/", issuer)):
         for folder in ("crl", "unified-crl"):
             for part, handlers in (("", complete), ("/delta", delta)):
-                # Vault answers with JSON below an issuer, where its own lists are files.
+                # As in Vault, an issuer's bare CRL path returns JSON, while the mount's returns DER.
                 more = {"": read_text if part == "" else read_delta_text, "/der": handlers[""]} if prefix else {}
                 for ending, handler in {**handlers, **more}.items():
                     yield Path(

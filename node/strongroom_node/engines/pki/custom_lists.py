@@ -1,6 +1,6 @@
-"""Revocation lists with entries that the caller names: those of other clusters with the same authority, or any.
+"""CRLs with entries supplied by the caller: merged from other clusters of the same CA, or arbitrary.
 
-Nothing is stored: the mount's own lists stay as they are.
+Nothing is stored, and the mount's own CRLs are not affected.
 """
 
 from collections.abc import Callable
@@ -28,7 +28,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 ENTRIES_MAX: Final = 100_000
-"""Of one list: more than a second of work in a thread."""
+"""Maximum entries per CRL. That many take more than a second in a thread."""
 
 Entries = dict[int, x509.RevokedCertificate]
 Extensions = list[x509.Extension[x509.ExtensionType]]
@@ -40,13 +40,13 @@ _OURS: Final = frozenset(
 
 
 async def resign(engine: PKIEngine, request: Request) -> Response | None:
-    """One list with the entries of several, all signed by the issuer's key."""
+    """Merge several CRLs, all signed by the issuer's key, into one newly signed CRL."""
     issuer = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).certificate
     return await _answered(engine, request, _combined, issuer, request.get("crls") or [])
 
 
 def _combined(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extensions, list[str]]:
-    """The entries of all lists, and warnings. Of two times the first one counts. Raises BadRequest."""
+    """Merge the CRLs' entries and collect warnings. A duplicate keeps the earlier time. Raises BadRequest."""
     found: Entries = {}
     warnings = []
     for number, text in enumerate(texts):
@@ -73,12 +73,12 @@ def _combined(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extension
 
 
 async def sign(engine: PKIEngine, request: Request) -> Response | None:
-    """A list with whatever entries and extensions the caller wants."""
+    """Sign a CRL with arbitrary entries and extensions from the request."""
     return await _answered(engine, request, _read, request.get("revoked_certs"), request.get("extensions"))
 
 
 def _read(certificates: object, more: object) -> tuple[Entries, Extensions, list[str]]:
-    """The entries and the extensions of a request. Raises BadRequest."""
+    """Parse the CRL entries and extensions of a request. Raises BadRequest."""
     found: Entries = {}
     given = _maps(certificates, "revoked_certs")
     _check_length(len(given))
@@ -91,7 +91,7 @@ def _read(certificates: object, more: object) -> tuple[Entries, Extensions, list
         time = each.get("revocation_time", "")
         try:
             text = shown_moment(time) if isinstance(time, int) else str(time)
-            seconds = read_moment(text, "revocation_time")  # the library breaks down at a year before 1950
+            seconds = read_moment(text, "revocation_time")  # the library fails on years before 1950
             found[serial] = x509.RevokedCertificateBuilder(
                 serial, moment(seconds).replace(tzinfo=None), _extensions(each.get("extensions"))
             ).build()
@@ -111,7 +111,7 @@ def _maps(value: object, field: str) -> list[dict[str, Any]]:
 
 
 def _extensions(value: object) -> Extensions:
-    """Extensions as callers write them: `id`, `critical`, and `value` in base64 of DER."""
+    """Parse extensions given as `id`, `critical` and `value` (base64 of DER)."""
     found: dict[x509.ObjectIdentifier, x509.Extension[x509.ExtensionType]] = {}
     for each in _maps(value, "extensions"):
         try:
@@ -136,7 +136,7 @@ def _check_length(length: int) -> None:
 async def _answered(
     engine: PKIEngine, request: Request, read: Callable[..., tuple[Entries, Extensions, list[str]]], *given: object
 ) -> Response:
-    """Check what all such requests have, read their entries and sign them, off the event loop."""
+    """Validate the common fields, then read the entries and sign the CRL off the event loop."""
     form = str(request.get("format")).lower()
     if form not in {"pem", "der"}:
         raise BadRequest(f"unknown format value of {form[:64]}")
@@ -167,7 +167,7 @@ def _signed(
     read: Callable[..., tuple[Entries, Extensions, list[str]]],
     given: tuple[object, ...],
 ) -> tuple[bytes, list[str]]:
-    """The list in DER, and warnings. Raises BadRequest."""
+    """Build and sign the CRL, and return its DER and any warnings. Raises BadRequest."""
     entries, more, warnings = read(*given)
     extensions = [x509.Extension(each.oid, isinstance(each, x509.DeltaCRLIndicator), each) for each in fixed]
     begins, ends = (moment(seconds).replace(tzinfo=None) for seconds in times)

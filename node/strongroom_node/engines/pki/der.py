@@ -21,7 +21,7 @@ GENERALIZED_TIME: Final = 0x18
 
 _UTC_TIME_BEGINS: Final = -631_152_000
 _UTC_TIME_ENDS: Final = 2_524_608_000
-"""1950 and 2050: other times have four digits for the year (RFC 5280, section 4.1.2.5)."""
+"""1950 and 2050. Times outside this range use GeneralizedTime (RFC 5280, section 4.1.2.5)."""
 
 _TRUE: Final = bytes.fromhex("0101ff")
 _NUMBERS_MAX: Final = 256
@@ -48,7 +48,7 @@ class Element(NamedTuple):
 
 @lru_cache(maxsize=_HEADERS_MAX)
 def header(tag: int, length: int) -> bytes:
-    """Tag and length of an element. A certificate has fifteen, nearly all of them as the one before it."""
+    """Encode an element's tag and length. Cached: a certificate has 15 headers, most equal to the previous one's."""
     if length < 128:
         return bytes((tag, length))
     size = (length.bit_length() + 7) // 8
@@ -56,36 +56,36 @@ def header(tag: int, length: int) -> bytes:
 
 
 def element(tag: int, content: bytes) -> bytes:
-    """An element."""
+    """Encode an element from its tag and content."""
     return header(tag, len(content)) + content
 
 
 def integer(number: int) -> bytes:
-    """A number."""
+    """Encode an INTEGER."""
     return element(INTEGER, number.to_bytes(number.bit_length() // 8 + 1, signed=True))
 
 
 def bits(content: bytes) -> bytes:
-    """Whole bytes as a BIT STRING."""
+    """Encode whole bytes as a BIT STRING."""
     return element(BIT_STRING, b"\x00" + content)
 
 
 @lru_cache(maxsize=_MOMENTS_MAX)
 def time(seconds: int) -> bytes:
-    """A moment in Unix seconds, as certificates and lists have it. Those of one second mostly have the same two."""
-    moment = gmtime(seconds)  # a third of what `datetime` takes
+    """Encode Unix seconds as an X.509 Time. Cached: certificates issued in one second mostly share both times."""
+    moment = gmtime(seconds)  # three times as fast as `datetime`
     if _UTC_TIME_BEGINS <= seconds < _UTC_TIME_ENDS:
         return element(UTC_TIME, strftime("%y%m%d%H%M%SZ", moment).encode())
     return element(GENERALIZED_TIME, strftime("%Y%m%d%H%M%SZ", moment).encode())
 
 
 def extension(value: x509.ExtensionType, *, critical: bool = False) -> bytes:
-    """An extension of a certificate (RFC 5280, section 4.1)."""
+    """Encode a certificate extension (RFC 5280, section 4.1)."""
     return encoded_extension(value.oid, value.public_bytes(), critical=critical)
 
 
 def encoded_extension(oid: x509.ObjectIdentifier, value: bytes, *, critical: bool = False) -> bytes:
-    """The same of a value that is encoded already."""
+    """Encode a certificate extension whose value is already DER."""
     return element(SEQUENCE, encode_oid(oid) + (_TRUE if critical else b"") + element(OCTET_STRING, value))
 
 
@@ -96,7 +96,7 @@ def encode_oid(oid: x509.ObjectIdentifier) -> bytes:
 
 
 def part(data: bytes, number: int) -> bytes:
-    """One of the elements that an element consists of, counted from 0. The library has read or written `data`."""
+    """Return the member of an element at a zero-based index. The library must have parsed or encoded `data`."""
     start = end = content_at(data)
     for _ in range(number + 1):
         start, length = end, data[end + 1]
@@ -116,7 +116,7 @@ def replace_part(data: bytes, number: int, replacement: bytes) -> bytes:
 
 
 def content_at(data: bytes, at: int = 0) -> int:
-    """Where the content of the element begins that begins at `at`."""
+    """Return the offset of the content of the element that starts at `at`."""
     return at + 2 + (data[at + 1] & 0x7F if data[at + 1] & 0x80 else 0)
 
 

@@ -1,4 +1,4 @@
-"""One PKI mount, and where it keeps what."""
+"""A PKI mount and its storage layout."""
 
 import asyncio
 import hashlib
@@ -51,7 +51,7 @@ KEY_DIRECTORY: Final = "config/keys"
 ISSUER_DIRECTORY: Final = "config/issuers"
 
 ISSUERS_MAX: Final = 256
-"""Issuers of a mount, and keys: chains are looked for among all of them."""
+"""Maximum issuers per mount, and also maximum keys. Chain building searches all of them."""
 
 ISSUING: Final = "issuing-certificates"
 CRL_SIGNING: Final = "crl-signing"
@@ -62,19 +62,19 @@ _NO_LIST_CONFIG: Final = ListConfig()
 
 
 class OpenKey:
-    """A key, ready to sign; kept between requests."""
+    """A loaded CA key, cached between requests."""
 
     def __init__(self, packed: bytes) -> None:
         self.stored: Key = records.decode_key(packed)
 
     @cached_property
     def private(self) -> Private:
-        """The private half."""
+        """Return the private key."""
         return load_private(self.stored.private)
 
 
 class OpenIssuer:
-    """An issuer and what its certificate says; kept between requests."""
+    """An issuer with its parsed certificate, cached between requests."""
 
     def __init__(self, packed: bytes) -> None:
         self.stored: Issuer = records.decode_issuer(packed)
@@ -85,12 +85,12 @@ class OpenIssuer:
 
     @cached_property
     def text(self) -> str:
-        """The certificate in PEM, without a line break at its end."""
+        """Return the certificate in PEM, without a trailing newline."""
         return pem("CERTIFICATE", self.stored.certificate)
 
     @cached_property
     def key_id(self) -> x509.AuthorityKeyIdentifier:
-        """How certificates name this issuer's key."""
+        """Return the authority key identifier for certificates that this issuer signs."""
         identifier = decode_subject_key_id(self.certificate.extensions)
         if identifier is None:
             return x509.AuthorityKeyIdentifier.from_issuer_public_key(self.certificate.public_key())
@@ -98,23 +98,23 @@ class OpenIssuer:
 
     @cached_property
     def responder(self) -> x509.Certificate:
-        """The issuer's key in the form that the library's OCSP builders take."""
+        """Return the issuer's key in the form that the library's OCSP builders accept."""
         return self.certificate.as_responder()
 
     def signer(self, private: Private) -> Signer:
-        """The issuer with its key; kept, as long as it is the same."""
+        """Return a signer for this issuer and key, cached until the key object changes."""
         if self._signer is None or self._signer.private is not private:
             self._signer = Signer(self.certificate.subject, private, self.key_id)
         return self._signer
 
     @cached_property
     def authority(self) -> str:
-        """What revocations belong to: the name with its key, however many certificates it has had."""
+        """Return the ID of the CA that revocations belong to: a hash of subject and key, shared by its certificates."""
         return hashlib.sha256(self.certificate.subject.public_bytes() + self.public).hexdigest()[:16]
 
     @cached_property
     def public(self) -> bytes:
-        """The public key as SubjectPublicKeyInfo."""
+        """Return the public key as a SubjectPublicKeyInfo."""
         return self.certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
     def hashes(self, algorithm: HashAlgorithm) -> tuple[bytes, bytes]:
@@ -132,12 +132,12 @@ class OpenIssuer:
 
     @cached_property
     def subtrees(self) -> Subtrees:
-        """The host names that clients believe it."""
+        """Return the issuer's DNS name constraints."""
         return decode_dns_subtrees(self.certificate.extensions)
 
     @cached_property
     def path_length(self) -> int | None:
-        """How many authorities may stand below this one; None for any number."""
+        """Return the path length constraint: how many CAs may follow this one, or None for any number."""
         constraints = decode_basic_constraints(self.certificate.extensions)
         return None if constraints is None else constraints.path_length
 
@@ -146,50 +146,50 @@ class PKIEngine(Engine):
     """A PKI mount."""
 
     def __init__(self, context: MountContext) -> None:
-        """Keep the context, and a lock that lets those who wait for a revocation list share one."""
+        """Initialize the caches, and the lock that lets concurrent revocations share one CRL rebuild."""
         super().__init__(context)
         self.publishing = asyncio.Lock()
         self.together = Together()
         self.answers: dict[bytes, Any] = {}
-        """OCSP answers by the question, each with what it was made of."""
+        """Cached OCSP responses by request, each with the inputs that it was built from."""
         self.empty_deltas: dict[str, tuple[ListHead, Delta]] = {}
         """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
         self.files: dict[str, Any] = {}
-        """Public files by their path, each with when this node saw it first; see `conditional.py`."""
+        """The version of each public file by path, and when this node first saw it; see `conditional.py`."""
 
     def now(self) -> int:
-        """Unix seconds."""
+        """Return the current time in Unix seconds."""
         return int(self.system.now())
 
     def role(self, name: str) -> Role:
-        """A role by its name. Raises BadRequest."""
+        """Return the role with this name. Raises BadRequest."""
         role = ROLES.get(self.view, name)
         if role is None:
             raise BadRequest(f"unknown role: {name}")
         return role
 
     def keys(self) -> Directory:
-        """The keys that there are."""
+        """Return the directory of the mount's keys."""
         return directory(self.view, KEY_DIRECTORY)
 
     def issuers(self) -> Directory:
-        """The issuers that there are."""
+        """Return the directory of the mount's issuers."""
         return directory(self.view, ISSUER_DIRECTORY)
 
     def issuer(self, name: str) -> OpenIssuer:
-        """An issuer by its id. Raises BadRequest if it has gone meanwhile."""
+        """Return the issuer with this ID. Raise BadRequest if it has since been deleted."""
         return open_issuer(self.view, name)
 
     def way(self, issuer: OpenIssuer) -> list[OpenIssuer]:
-        """An issuer and those above it, up to the root if that is here."""
+        """Return an issuer's chain, from the issuer itself up to the root if the mount has it."""
         return [self.issuer(name) for name in issuer.stored.way]
 
     def find_issuer(self, reference: str) -> str:
-        """The id of an issuer. Raises BadRequest."""
+        """Resolve an issuer reference to its ID. Raises BadRequest."""
         return find_issuer(self.issuers(), reference)
 
     def signer(self, name: str, issuer: OpenIssuer, usage: str) -> Signer:
-        """An issuer with its key. Raises BadRequest if it may not, or cannot, sign."""
+        """Return an issuer's signer. Raise BadRequest if the issuer lacks the usage or its key."""
         if usage not in issuer.stored.usage:
             raise BadRequest(f"issuer {name} may not be used for {usage}; see its `usage`")
         key = self.view.get_checked(KEYS + issuer.stored.key, OpenKey) if issuer.stored.key else None
@@ -201,44 +201,44 @@ class PKIEngine(Engine):
         return issuer.signer(key.private)
 
     def limits(self, issuer: OpenIssuer | None = None) -> Limits:
-        """How long certificates may last, by the mount and an issuer."""
+        """Return the validity limits that the mount and an issuer impose."""
         usual, longest = int(self.system.default_lease_ttl()), int(self.system.max_lease_ttl())
         if issuer is None:
             return Limits(usual, longest)
         return Limits(usual, longest, issuer.ends, issuer.stored.leaf_not_after_behavior)
 
     def mount_addresses(self) -> Addresses:
-        """The addresses of the mount, with their templates."""
+        """Return the mount's URLs, with their templates unexpanded."""
         return URLS.get(self.view) or _NO_ADDRESSES
 
     def list_config(self) -> ListConfig:
-        """How revocation lists are made."""
+        """Return the CRL and OCSP configuration."""
         return LIST_CONFIG.get(self.view) or _NO_LIST_CONFIG
 
     def cluster(self) -> Cluster:
-        """Where the mount is found from outside."""
+        """Return the mount's external URLs."""
         return CLUSTER.get(self.view) or _NO_CLUSTER
 
     def follow(self, key: object, steps: Steps[T]) -> Awaitable[T]:
-        """Take steps with a key: with an RSA key in a thread, with others beside those of other requests."""
+        """Run steps that use a key: in a thread for RSA, otherwise interleaved with those of other requests."""
         return self.system.run_blocking(alone, steps) if is_slow(key) else self.together.follow(steps)
 
     def run(self, key: object, work: Callable[..., T], *args: Any) -> Awaitable[T]:
-        """The same for work of one step."""
+        """Run a single function that uses a key, scheduled as in `follow`."""
         return self.follow(key, one_step(work, *args))
 
     def require_active(self) -> None:
-        """Raise NotActive on a node that may not write, before anything that takes long or cannot be repeated."""
+        """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""
         self.view.transaction()
 
 
 def directory(store: StorageView | Transaction, path: str) -> Directory:
-    """The names of issuers or keys, as a view or a transaction sees them."""
+    """Read the directory of issuers or keys from a view or a transaction."""
     return store.get_checked(path, records.decode_directory) or _NO_DIRECTORY
 
 
 def open_issuer(store: StorageView | Transaction, name: str) -> OpenIssuer:
-    """An issuer by its id. Raises BadRequest."""
+    """Load the issuer with this ID. Raises BadRequest."""
     found = store.get_checked(ISSUERS + name, OpenIssuer)
     if found is None:
         raise BadRequest(f"unable to find PKI issuer for reference: {name}")
@@ -246,7 +246,7 @@ def open_issuer(store: StorageView | Transaction, name: str) -> OpenIssuer:
 
 
 def find_issuer(known: Directory, reference: str) -> str:
-    """The id of an issuer. Raises BadRequest."""
+    """Resolve an issuer reference to its ID; an empty reference means the default. Raises BadRequest."""
     found = known.find(reference or "default")
     if found is None:
         if reference in {"", "default"}:

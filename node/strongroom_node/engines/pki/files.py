@@ -1,4 +1,4 @@
-"""What anybody may fetch without a token: the certificates of authorities, their chains, and certificates by number."""
+"""Unauthenticated endpoints for CA certificates, their chains, and certificates by serial number."""
 
 from collections.abc import Iterable
 from typing import Any, Final
@@ -31,26 +31,26 @@ def _default_text(engine: PKIEngine) -> str:
 
 
 def _raw(text: str | None, kind: str) -> Answer:
-    """A file; without content it is answered with 204, as scripts that wait for an authority expect."""
+    """Build a raw response. Empty content gives 204, which scripts that wait for a CA expect."""
     if not text:
         return Answer(204, content_type=kind)
     return Answer(200, pem_blocks(text)[0].der if kind == DER else text.encode(), kind)
 
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
-    """The default issuer's certificate in DER."""
+    """Return the default issuer's certificate in DER."""
     text = _default_text(engine)
     return answer(engine, request, text, lambda: _raw(text, DER))
 
 
 async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
-    """The same in PEM."""
+    """Return the default issuer's certificate in PEM."""
     text = _default_text(engine)
     return answer(engine, request, text, lambda: _raw(text, PEM))
 
 
 async def read_chain(engine: PKIEngine, request: Request) -> Response | None:
-    """The chain from the default issuer up, in PEM."""
+    """Return the default issuer's chain in PEM."""
     issuer = _default(engine)
     text = "" if issuer is None else "\n".join(chain_of(engine, issuer))
     return answer(engine, request, text, lambda: Answer(200 if text else 204, text.encode(), DER))
@@ -61,12 +61,12 @@ def _data(certificate: str, **more: Any) -> Response:
 
 
 async def read_json(engine: PKIEngine, _request: Request) -> Response | None:
-    """The default issuer's certificate in an answer of the usual form."""
+    """Return the default issuer's certificate in a JSON response."""
     return _data(_required(engine).text)
 
 
 async def read_chain_json(engine: PKIEngine, _request: Request) -> Response | None:
-    """The same with its chain."""
+    """Return the default issuer's chain in a JSON response."""
     text = "\n".join(chain_of(engine, _required(engine)))
     return _data(text, ca_chain=text)
 
@@ -76,14 +76,14 @@ def _required(engine: PKIEngine) -> OpenIssuer:
 
 
 def _find(engine: PKIEngine, request: Request) -> str | None:
-    """A stored certificate by its serial number, in PEM."""
+    """Return the stored certificate with the request's serial number in PEM, or None."""
     serial = read_serial(request.fields["serial"])
     packed = None if serial is None else engine.view.get(CERTIFICATES + serial_key(serial))
     return None if packed is None else pem("CERTIFICATE", records.decode_certificate(packed).certificate)
 
 
 async def read_certificate(engine: PKIEngine, request: Request) -> Response | None:
-    """A certificate by its serial number."""
+    """Return a certificate and its revocation status by serial number."""
     text = _find(engine, request)
     if text is None:
         return None
@@ -93,17 +93,17 @@ async def read_certificate(engine: PKIEngine, request: Request) -> Response | No
 
 
 async def read_certificate_der(engine: PKIEngine, request: Request) -> Response | None:
-    """The same in DER."""
+    """Return a certificate by serial number, in DER."""
     return Response(raw=_raw(_find(engine, request), DER))
 
 
 async def read_certificate_pem(engine: PKIEngine, request: Request) -> Response | None:
-    """The same in PEM."""
+    """Return a certificate by serial number, in PEM."""
     return Response(raw=_raw(_find(engine, request), PEM))
 
 
 async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
-    """An issuer's certificate and chain."""
+    """Return an issuer's certificate and chain in a JSON response."""
     name = engine.find_issuer(request.fields["issuer_ref"])
     issuer = engine.issuer(name)
     chain = [text + "\n" for text in chain_of(engine, issuer)]
@@ -118,13 +118,13 @@ async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | No
 
 
 async def read_issuer_der(engine: PKIEngine, request: Request) -> Response | None:
-    """An issuer's certificate in DER."""
+    """Return an issuer's certificate in DER."""
     text = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).text
     return answer(engine, request, text, lambda: _raw(text, DER))
 
 
 async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | None:
-    """The same in PEM."""
+    """Return an issuer's certificate in PEM."""
     text = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).text
     return answer(engine, request, text, lambda: _raw(text, PEM))
 

@@ -1,4 +1,4 @@
-"""Authorities that are made here: roots, and CSRs for intermediates that somebody else signs."""
+"""CA generation: self-signed roots, and CSRs for intermediates that another CA signs."""
 
 from typing import Any, Final
 
@@ -89,7 +89,7 @@ def _list_key_warnings(request: Request) -> list[str]:
 
 
 def _root_addresses(engine: PKIEngine) -> Addresses:
-    """The mount's addresses for a root, whose id is not known yet: those with `{{issuer_id}}` are left out."""
+    """Return the mount's URLs for a new root, or none if a template has no value, as `{{issuer_id}}` does here."""
     try:
         return filled(engine.mount_addresses(), "", engine.cluster())
     except BadRequest:
@@ -124,7 +124,7 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _issuer_name(engine: PKIEngine, request: Request) -> str:
-    """The name of a new root; one that is to follow another is `next`, unless that is taken."""
+    """Return the name of a new root. A rotated root defaults to `next`, unless that name is taken."""
     name = str(request.get("issuer_name", ""))
     is_rotation = request.relative.startswith("root/rotate/")
     return "next" if is_rotation and not name and engine.issuers().find("next") is None else name
@@ -150,7 +150,7 @@ def _way(request: Request, private: Private) -> SigningWay:
 
 
 def _algorithm(private: Private, way: SigningWay) -> str:
-    """How the root was signed, which is how its lists will be."""
+    """Return the name of the root's signature algorithm, which its CRLs will also use."""
     kind: KeyKind = keypair.kind_of(private)
     if kind.type == "rsa":
         return f"SHA{way.hash_bits or 256}WithRSA{'PSS' if way.use_pss else ''}"

@@ -1,4 +1,4 @@
-"""Authorities that are brought here: certificates and keys in PEM."""
+"""Import of CA certificates and keys from PEM."""
 
 from typing import Final
 
@@ -28,7 +28,7 @@ _IGNORED_LABELS: Final = ("CRL", "X509 CRL", "EC PARAMETERS", "EC PARAMS")
 
 
 def read_bundle(text: str) -> tuple[list[Certificate], list[Private]]:
-    """The authorities and keys of a PEM text. Raises BadRequest."""
+    """Parse a PEM bundle into CA certificates and private keys. Raises BadRequest."""
     if len(text) > BUNDLE_BYTES_MAX:
         raise BadRequest(f"the bundle is larger than {BUNDLE_BYTES_MAX} bytes")
     try:
@@ -79,7 +79,7 @@ async def bring_certificates(engine: PKIEngine, request: Request) -> Response | 
 
 
 async def set_signed(engine: PKIEngine, request: Request) -> Response | None:
-    """Import what another authority made of this mount's CSR."""
+    """Import the certificate that another CA issued for this mount's CSR."""
     return await _bring(engine, pem_text(request, "certificate", _IMPORTED), with_keys=False)
 
 

@@ -1,4 +1,4 @@
-"""The certificates that were issued, and the ways to find them: by serial number, by name, by when they end."""
+"""Storage of issued certificates, with indexes by serial number, name and expiry."""
 
 from collections.abc import Iterable
 from ipaddress import ip_address
@@ -14,23 +14,23 @@ from strongroom_node.engines.pki.signing import Issued
 from strongroom_storage.transaction import Transaction
 
 ENDS: Final = "end/"
-"""`end/<seconds, 10 hexadecimal digits>/<serial number>`: certificates in the order in which they end."""
+"""Index ordered by expiry: `end/<seconds, 10 hexadecimal digits>/<serial number>`."""
 NAMES: Final = "name/"
-"""`name/com/example/www/<serial number>`: names are read from the top domain down."""
+"""Index by name, with the labels reversed: `name/com/example/www/<serial number>`."""
 
 Entries = dict[str, bytes]
-"""Values by their keys in the store."""
+"""Values by storage key."""
 
 
 def index_keys(ends: int, serial: str, names: Iterable[str]) -> list[str]:
-    """The keys under which a certificate is found; `serial` as the store has it."""
+    """Return a certificate's index keys. `serial` is in the form of `serial_key`."""
     return [f"{ENDS}{max(0, ends):010x}/{serial}"] + [f"{NAMES}{name_folder(name)}/{serial}" for name in names]
 
 
 def names_of(certificate: Certificate) -> list[str]:
-    """The host names and addresses by which a certificate is found.
+    """Return the host names and IP addresses under which a certificate is indexed.
 
-    What is no host name, as a CSR may have it, is found by its serial number only.
+    A SAN that is not a valid host name, as a CSR may contain, is not indexed.
     """
     names = decode_alternative_names(certificate.extensions)
     hosts = (name.content.decode() for name in names if name.tag == DNS)
@@ -38,17 +38,17 @@ def names_of(certificate: Certificate) -> list[str]:
 
 
 def found_by(hosts: Iterable[str], addresses: Iterable[str]) -> list[str]:
-    """The names of an index for host names and addresses in a certificate, these as `written_address` has them."""
+    """Normalize host names and IP addresses for the index. Addresses must be in the form of `written_address`."""
     return [*filter(is_host, dict.fromkeys([name.lower().rstrip(".") for name in hosts])), *dict.fromkeys(addresses)]
 
 
 def name_folder(name: str) -> str:
-    """`www.example.com` as `com/example/www`; an address as it is."""
+    """Convert `www.example.com` to the index prefix `com/example/www`. An IP address is unchanged."""
     return name if read_address(name) is not None else "/".join(reversed(name.split(".")))
 
 
 def entries_of(made: Issued, issuer: str, names: Iterable[str], role: str = "", requester: str = "") -> Entries:
-    """The record of a certificate, and its place in every index; it is found by `names`."""
+    """Build a certificate's record and its index entries, including one for each of `names`."""
     stored = records.Certificate(certificate=made.der, issuer=issuer, role=role, requester=requester)
     serial = serial_key(made.serial)
     return {CERTIFICATES + serial: records.encode(stored)} | dict.fromkeys(index_keys(made.ends, serial, names), b"")
@@ -61,7 +61,7 @@ def put_certificate(tx: Transaction, entries: Entries) -> None:
 
 
 def delete_certificate(tx: Transaction, ends: int, serial: str) -> None:
-    """Remove a certificate, and its place in every index."""
+    """Delete a certificate and its index entries."""
     packed = tx.get(CERTIFICATES + serial)
     names: Iterable[str] = ()
     if packed is not None:

@@ -1,4 +1,4 @@
-"""Issuers: read, named, limited in what they are for, chosen as the default, and removed."""
+"""Issuer management: read, rename, restrict usage, set the default, and delete."""
 
 from typing import Any, Final
 
@@ -48,7 +48,7 @@ _ALGORITHM_NAMES: Final = {name.lower(): name for name in ALGORITHMS} | {"pureed
 
 
 def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
-    """Return an issuer with its settings, as Vault's responses have it."""
+    """Describe an issuer and its settings in Vault's response format."""
     issuer = engine.issuer(name)
     stored = issuer.stored
     data: dict[str, Any] = {
@@ -73,13 +73,13 @@ def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
 
 
 async def read(engine: PKIEngine, request: Request) -> Response | None:
-    """An issuer with its settings."""
+    """Return an issuer with its settings."""
     name = engine.find_issuer(request.fields["issuer_ref"])
     return Response(data=describe_issuer(engine, name))
 
 
 async def write(engine: PKIEngine, request: Request) -> Response | None:
-    """Set an issuer's settings: all of them, or with PATCH those that are given."""
+    """Replace an issuer's settings, or with PATCH update only those provided."""
     is_patch = request.operation is Operation.PATCH
     with engine.view.transaction() as tx:
         known = directory(tx, ISSUER_DIRECTORY)
@@ -162,7 +162,7 @@ def _resolve_manual_chain(references: list[str], known: Directory, own_id: str) 
 
 
 async def delete(engine: PKIEngine, request: Request) -> Response | None:
-    """Remove an issuer. Its key and what it has issued stay."""
+    """Delete an issuer. Its key and the certificates that it issued remain."""
     reference = request.fields["issuer_ref"]
     name = engine.issuers().find(reference)
     if name is None:
@@ -182,7 +182,7 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def remove_issuer(tx: Transaction, name: str) -> bool:
-    """Take out an issuer, also from the chains that operators wrote. True if it was the default."""
+    """Delete an issuer and remove it from all manual chains. Return whether it was the default."""
     tx.delete(ISSUERS + name)
     was_default = drop_name(tx, ISSUER_DIRECTORY, name)
     for other in directory(tx, ISSUER_DIRECTORY).names:
@@ -194,7 +194,7 @@ def remove_issuer(tx: Transaction, name: str) -> bool:
 
 
 async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
-    """Remove all issuers and keys for ever."""
+    """Permanently delete all issuers and keys."""
     with engine.view.transaction() as tx:
         for folder, path in ((ISSUERS, ISSUER_DIRECTORY), (KEYS, KEY_DIRECTORY)):
             for name in directory(tx, path).names:
@@ -206,7 +206,7 @@ async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
 
 
 async def list_issuers(engine: PKIEngine, request: Request) -> Response | None:
-    """Ids of issuers, with their names; whoever is to trust them may ask without a token."""
+    """List the IDs and names of issuers. No token is required, so that relying parties can call this."""
     known = engine.issuers()
     names = known.page(*request.page)
     found = {name: engine.issuer(name) for name in names}
@@ -225,7 +225,7 @@ async def list_issuers(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
-    """The default issuer."""
+    """Return the default issuer."""
     return _config(engine.issuers())
 
 
@@ -234,7 +234,7 @@ def _config(known: Directory) -> Response:
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
-    """Choose the default issuer."""
+    """Set the default issuer."""
     reference = str(request.get("default", ""))
     with engine.view.transaction() as tx:
         known = directory(tx, ISSUER_DIRECTORY)

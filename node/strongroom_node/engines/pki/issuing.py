@@ -1,4 +1,4 @@
-"""Certificates for others: with a key that is made here, or for the key of a CSR."""
+"""Issuance of leaf certificates, for a generated key or for the key of a CSR."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
@@ -38,7 +38,7 @@ _OVERRIDDEN_BY_CSR: Final = {
 
 
 async def issue(engine: PKIEngine, request: Request) -> Response | None:
-    """A certificate with a new key, which is kept nowhere."""
+    """Issue a certificate for a new private key, which is returned but not stored."""
     role = engine.role(request.fields["role"])
     wishes = request.has("key_type") or request.has("key_bits")
     response = await _issue_certificate(engine, request, _with_kind(request, role), None)
@@ -48,7 +48,7 @@ async def issue(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _with_kind(request: Request, role: Role) -> Role:
-    """The role with the kind of key that the request wants, if it allows any. Raises BadRequest."""
+    """Apply the request's key type and size to a role that allows any type. Raises BadRequest."""
     if role.key_type != "any":
         return role
     if request.get("key_type", "any") == "any":
@@ -61,7 +61,7 @@ def _with_kind(request: Request, role: Role) -> Role:
 
 
 async def sign_csr(engine: PKIEngine, request: Request) -> Response | None:
-    """A certificate for the key of a CSR, with the names that the role allows."""
+    """Sign a CSR, with the names that the role allows."""
     role = engine.role(request.fields["role"])
     response = await _issue_certificate(engine, request, role, await load_csr(engine, request.get("csr", "")))
     _warn_of_overridden_fields(request, role, response)
@@ -112,7 +112,7 @@ async def _select_verbatim_role(engine: PKIEngine, request: Request) -> str:
 
 
 def verbatim_role(request: Request, role: Role) -> Role:
-    """A role that allows everything; of the one that is named, its times, its issuer and what is kept count."""
+    """Build a role that allows any name, keeping only the named role's validity, issuer and storage settings."""
     return Role(
         allow_any_name=True,
         allow_backdating=role.allow_backdating and role.not_before_bound == "permit",
@@ -142,7 +142,7 @@ def verbatim_role(request: Request, role: Role) -> Role:
     )
 
 
-# --- the one way to a certificate
+# --- the common issuance path
 
 
 async def _issue_certificate(
@@ -165,7 +165,7 @@ async def _issue_certificate(
     if not isinstance(found, Allowed):
         raise BadRequest(*found[0])
     if csr is None and role.key_type == "rsa" and not role.no_store:
-        engine.require_active()  # before a key that takes long; whatever is stored asks for itself
+        engine.require_active()  # fail before slow key generation; the write checks again
     secret = Secret(LEASE.name, ttl=found.lifetime.ends - by.now, renewable=False) if role.generate_lease else None
     lease = None if secret is None else engine.system.intend(request, secret)
     key: CSR | keypair.Private
@@ -174,7 +174,7 @@ async def _issue_certificate(
     else:
         key = csr
     if csr is None or is_expensive(role, asked):
-        by = issuing_by(engine, by.name)  # it may have been revoked meanwhile
+        by = issuing_by(engine, by.name)  # it may have been revoked in the meantime
     made = _build_response_data(request, by, role, found, key, form, is_verbatim=is_verbatim)
     data, store = await engine.follow(by.signer.private, made)
     if secret is not None:
@@ -194,7 +194,7 @@ def _build_response_data(
     *,
     is_verbatim: bool,
 ) -> Steps[tuple[dict[str, Any], Write | None]]:
-    """The data of an answer, and what stores its certificate: for the key of a CSR, or for a new one."""
+    """Sign a certificate for a CSR or a new key. Return the response data and the function that stores it."""
     if isinstance(key, CSR):
         block, public, verbatim = None, key.key, key if is_verbatim else None
     else:
@@ -213,13 +213,13 @@ def _build_response_data(
 
 
 def _not_believed(way: Sequence[OpenIssuer], hosts: Sequence[str]) -> list[str]:
-    """Warnings of hosts that clients refuse, since an authority on the way to the root may not vouch for them."""
+    """Return a warning for each host that violates the name constraints of a CA in the chain."""
     found = dict.fromkeys(host for each in way for host in each.subtrees.outside(hosts))
     return [f"clients will refuse {host}: it is outside of the name constraints of the issuer" for host in found]
 
 
 async def _stored(engine: PKIEngine, data: dict[str, Any], store: Write | None) -> Response:
-    """The answer, when the certificate is stored if it is to be."""
+    """Store the certificate if required, then return the response."""
     if store is not None:
         with engine.view.transaction() as tx:
             store(tx)
@@ -232,7 +232,7 @@ def _caller(request: Request) -> str:
 
 
 def _forecast(found: Allowed | tuple[Refusal, ...]) -> Response:
-    """What a dry run answers: what would be issued, or every refusal with its rule."""
+    """Build the response to a dry run: what would be issued, or each rejection with its rule."""
     if not isinstance(found, Allowed):
         refusals = [{"error": refusal.text, "rule": refusal.rule} for refusal in found[:REFUSALS_MAX]]
         return Response(data={"would_issue": False, "refusals": refusals})
@@ -274,14 +274,14 @@ _ISSUER: Final[dict[str, Field]] = {"issuer_ref": Text("The issuer that signs: `
 
 
 def _writes(engine: PKIEngine, names: Mapping[str, str]) -> bool:
-    """Whether certificates of the role that the URL names are kept."""
+    """Return whether issuing with the URL's role writes a certificate or a lease to the store."""
     name = names.get("role", "")
     role = ROLES.get(engine.view, name) if name else Role()
     return role is not None and (role.generate_lease or not role.no_store)
 
 
 def _paths() -> Iterator[Path]:
-    """Each path twice: with the role's issuer, and with one that the URL names."""
+    """Yield each path twice: once for the role's issuer, and once with an issuer in the URL."""
     for prefix, more in (("", {}), ("issuer/{issuer_ref}/", _ISSUER)):
         yield Path(
             prefix + "issue/{role}",

@@ -1,4 +1,4 @@
-"""Private keys: their kinds, how they are made, read and shown."""
+"""Private keys: their types, generation, parsing and encoding."""
 
 from functools import cache
 from typing import Any, Final, cast
@@ -35,7 +35,7 @@ _CLASSES: Final = {
 }
 _BITS_DEFAULT: Final = {"rsa": 2048, "ec": 256}
 _UNCOMPRESSED: Final = b"\x04"
-"""The first byte of a point that has both coordinates (SEC 1, section 2.3.3)."""
+"""The first byte of an uncompressed point (SEC 1, section 2.3.3)."""
 _LABELS: Final = {"rsa": "RSA PRIVATE KEY", "ec": "EC PRIVATE KEY"}
 PRIVATE_LABELS: Final = ("PRIVATE KEY", *_LABELS.values())
 PSS_ONLY: Final = (
@@ -44,7 +44,7 @@ PSS_ONLY: Final = (
 
 
 def wanted_kind(name: str, bits: int) -> KeyKind:
-    """The kind of key that a request or a role names; 0 bits are the usual ones. Raises BadRequest."""
+    """Validate a requested key type and size; 0 bits selects the default. Raises BadRequest."""
     if name in {"any", "ed25519"}:
         return KeyKind(name, 0)
     if name not in _BITS_DEFAULT:
@@ -58,7 +58,7 @@ def wanted_kind(name: str, bits: int) -> KeyKind:
 
 
 def wanted_hash_bits(kind: str, bits: int) -> int:
-    """The hash with which an RSA issuer signs; others have their own. Raises BadRequest."""
+    """Validate the hash size for RSA signatures. Other key types determine their own hash. Raises BadRequest."""
     if kind in {"any", "ed25519"}:
         return 0
     if kind == "ec":
@@ -69,25 +69,25 @@ def wanted_hash_bits(kind: str, bits: int) -> int:
 
 
 def make(kind: KeyKind) -> Private:
-    """A new private key. RSA takes 70 ms and more."""
+    """Generate a private key. RSA takes 70 ms or more."""
     if kind.type == "rsa":
         return rsa.generate_private_key(65537, kind.bits)
     return ec.generate_private_key(CURVES[kind.bits]) if kind.type == "ec" else ed25519.Ed25519PrivateKey.generate()
 
 
 def family(key: object) -> str:
-    """`rsa`, `ec` or `ed25519`, "" for others."""
+    """Return `rsa`, `ec` or `ed25519` for a key, or "" for any other type."""
     return _family_of(type(key))  # type: ignore[arg-type]  # a class can be hashed
 
 
 @cache
 def _family_of(kind: Any) -> str:
-    """Kept by class: the library's classes are abstract, and such questions take long."""
+    """Return the family of a key class. Cached, because checks against the library's abstract classes are slow."""
     return next((name for name, classes in _CLASSES.items() if issubclass(kind, classes)), "")
 
 
 def kind_of(key: Any) -> KeyKind:
-    """The kind of a key. Raises BadRequest for one that we neither make nor sign."""
+    """Return the type and size of a key. Raise BadRequest if the type is not supported."""
     found = family(key)
     if found == "ec" and (kind := _ON_CURVE.get(key.curve.name)) is not None:
         return kind
@@ -97,17 +97,17 @@ def kind_of(key: Any) -> KeyKind:
 
 
 def private_der(key: Private) -> bytes:
-    """PKCS#8, as keys are stored."""
+    """Encode a private key for storage, as PKCS#8 DER."""
     return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
 
 
 def public_der(key: Public) -> bytes:
-    """SubjectPublicKeyInfo."""
+    """Encode a public key as a DER SubjectPublicKeyInfo."""
     return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
 def public_beside(key: Private, written: Block) -> bytes:
-    """The same for a private key that was written just now: on curves that ends with the public half."""
+    """Return the SubjectPublicKeyInfo of a private key. For EC, reuse the point at the end of its encoding."""
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         return public_der(key.public_key())
     start, size = _before_point(key.key_size)
@@ -115,7 +115,7 @@ def public_beside(key: Private, written: Block) -> bytes:
 
 
 def public_as_written(key: Public, kind: KeyKind, written: bytes) -> bytes:
-    """The same for a public key that was read from `written`, which mostly is how the library would write it."""
+    """Return the canonical SubjectPublicKeyInfo of a key parsed from `written`, reusing those bytes if possible."""
     if kind.type == "ec":
         start, size = _before_point(kind.bits)
         if len(written) == len(start) + size and written.startswith(start + _UNCOMPRESSED):
@@ -125,13 +125,13 @@ def public_as_written(key: Public, kind: KeyKind, written: bytes) -> bytes:
 
 @cache
 def _before_point(bits: int) -> tuple[bytes, int]:
-    """What stands before a point in SubjectPublicKeyInfo, and the bytes of a point."""
+    """Return the SubjectPublicKeyInfo bytes that precede a curve's point, and the size of the point."""
     size = 1 + 2 * ((bits + 7) // 8)  # SEC 1, section 2.3.3
     return public_der(ec.derive_private_key(1, CURVES[bits]).public_key())[:-size], size
 
 
 def load_private(der: bytes) -> Private:
-    """A stored key, which is known to be good."""
+    """Load a trusted, stored key without validating it."""
     return cast("Private", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
 
 
@@ -168,7 +168,7 @@ def read_private(block: Block) -> Private:
 
 
 def key_block(key: Private, form: str) -> Block:
-    """A private key as it is handed out: in the form of its type, or PKCS#8."""
+    """Encode a private key for a response, in its type's traditional format or in PKCS#8."""
     label = _LABELS.get(kind_of(key).type)
     if form == "pkcs8" or label is None:
         return Block("PRIVATE KEY", private_der(key))
@@ -176,5 +176,5 @@ def key_block(key: Private, form: str) -> Block:
 
 
 def key_text(key: Private, form: str) -> str:
-    """The same in PEM, without a line break at its end."""
+    """Encode a private key like `key_block`, as PEM without a trailing newline."""
     return pem(*key_block(key, form))

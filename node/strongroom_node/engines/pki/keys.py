@@ -1,4 +1,4 @@
-"""Keys of authorities: made, imported, named and removed."""
+"""CA key management: generate, import, rename and delete."""
 
 from typing import Any, Final
 
@@ -37,7 +37,7 @@ NO_KMS: Final = "keys of a KMS are not supported: make an internal key"
 
 
 def found_key(engine: PKIEngine, reference: str) -> tuple[str, OpenKey]:
-    """A key by `default`, its id or its name. Raises BadRequest."""
+    """Resolve `default`, an ID or a name, and return the key's ID and the key. Raises BadRequest."""
     name = engine.keys().find(reference)
     key = None if name is None else engine.view.get_checked(KEYS + name, OpenKey)
     if name is None or key is None:
@@ -51,7 +51,7 @@ def _shown(engine: PKIEngine, name: str, key: OpenKey) -> dict[str, Any]:
 
 
 async def generate(engine: PKIEngine, request: Request) -> Response | None:
-    """Make a key."""
+    """Generate and store a key."""
     exported = request.fields["exported"]
     if exported == "kms":
         raise BadRequest(NO_KMS)
@@ -73,7 +73,7 @@ async def generate(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def make_key(engine: PKIEngine, kind: KeyKind) -> keypair.Private:
-    """A new key, off the event loop if it takes long."""
+    """Generate a private key, off the event loop for RSA."""
     if kind.type == "rsa":
         return await engine.system.run_long(keypair.make, kind)
     return await engine.together.run(keypair.make, kind)
@@ -103,7 +103,7 @@ async def bring(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def read(engine: PKIEngine, request: Request) -> Response | None:
-    """What a key is called; nobody gets the private key again."""
+    """Return a key's metadata. The private key is never returned."""
     name, key = found_key(engine, request.fields["key_ref"])
     public: Any = key.private.public_key()
     identifier = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")
@@ -111,7 +111,7 @@ async def read(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def rename(engine: PKIEngine, request: Request) -> Response | None:
-    """Give a key another name."""
+    """Rename a key."""
     name, key = found_key(engine, request.fields["key_ref"])
     with engine.view.transaction() as tx:
         if request.has("key_name"):
@@ -121,7 +121,7 @@ async def rename(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def delete(engine: PKIEngine, request: Request) -> Response | None:
-    """Remove a key for ever. Its issuers stay, and can sign no more."""
+    """Permanently delete a key. Its issuers remain, but can no longer sign."""
     name = engine.keys().find(request.fields["key_ref"])
     if name is None:
         return None
@@ -141,7 +141,7 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def list_keys(engine: PKIEngine, request: Request) -> Response | None:
-    """Ids of keys, with their names."""
+    """List the IDs and names of keys."""
     known = engine.keys()
     names = known.page(*request.page)
     return listing(
@@ -150,12 +150,12 @@ async def list_keys(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
-    """The default key."""
+    """Return the default key."""
     return Response(data={"default": engine.keys().default})
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
-    """Choose the default key."""
+    """Set the default key."""
     reference = str(request.get("default", ""))
     if not reference:
         raise BadRequest("Invalid key specification; must be non-empty and can't be 'default'")

@@ -1,4 +1,4 @@
-"""When a certificate begins and ends. Pure; times are Unix seconds."""
+"""The validity period of a certificate. Pure; times are Unix seconds."""
 
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -14,14 +14,14 @@ NOT_AFTER_BOUNDS: Final = ("permit", "ttl-limited", "forbid")
 LEAF_BEHAVIORS: Final = ("err", "truncate", "permit", "always_enforce_err")
 
 _EARLIEST: Final = -631_152_000
-"""1950, where the times of certificates begin (RFC 5280, section 4.1.2.5)."""
+"""The start of 1950, the earliest time in a certificate (RFC 5280, section 4.1.2.5)."""
 _LATEST: Final = 253_402_300_799
-"""The last second of 9999, where they end."""
+"""The last second of 9999, the latest time in a certificate."""
 _WARNINGS_MAX: Final = 256
 
 
 class Refusal(NamedTuple):
-    """Why something is not issued: in Vault's words, and the rule that says so."""
+    """The reason for rejecting a request: Vault's error message, and the rule that was violated."""
 
     text: str
     rule: str
@@ -36,7 +36,7 @@ class Refused(Exception):
 
 
 class Wish(msgspec.Struct, frozen=True):
-    """What a request says of the time: seconds, and moments in RFC 3339."""
+    """The requested validity: a TTL in seconds, and timestamps in RFC 3339."""
 
     ttl: int = 0
     not_before: str = ""
@@ -44,7 +44,7 @@ class Wish(msgspec.Struct, frozen=True):
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """What the mount and the issuer allow. `issuer_ends` is None for a root, which has no issuer."""
+    """The validity limits of the mount and the issuer. `issuer_ends` is None for a root, which has no issuer."""
 
     ttl_default: int
     ttl_max: int
@@ -53,7 +53,7 @@ class Limits(msgspec.Struct, frozen=True):
 
 
 class Lifetime(msgspec.Struct, frozen=True):
-    """From when until when."""
+    """A validity period, with the warnings from computing it."""
 
     begins: int
     ends: int
@@ -61,11 +61,11 @@ class Lifetime(msgspec.Struct, frozen=True):
 
 
 def read_moment(text: str, field: str) -> int:
-    """A moment in RFC 3339. Raises Refused."""
+    """Parse an RFC 3339 timestamp into Unix seconds. Raises Refused."""
     try:
         moment = datetime.fromisoformat(text)
     except ValueError:
-        moment = datetime(1, 1, 1)  # noqa: DTZ001  -- a time without a zone is refused below
+        moment = datetime(1, 1, 1)  # noqa: DTZ001  -- a time without a zone is rejected below
     if moment.tzinfo is None or not _EARLIEST <= (seconds := int(moment.timestamp())) <= _LATEST:
         shown = text[:64]
         raise Refused(
@@ -76,12 +76,12 @@ def read_moment(text: str, field: str) -> int:
 
 
 def shown_moment(seconds: int) -> str:
-    """A moment as answers have it."""
+    """Format Unix seconds as an RFC 3339 timestamp in UTC."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def lifetime(role: Role, wish: Wish, limits: Limits, now: int) -> Lifetime:
-    """The times of a certificate. Raises Refused."""
+    """Compute the validity period of a certificate. Raises Refused."""
     begins, backdating = _choose_not_before(role, wish, now)
     ends, warnings = _end(role, wish, limits, now)
     if limits.issuer_ends is not None:
@@ -154,7 +154,7 @@ def _end(role: Role, wish: Wish, limits: Limits, now: int) -> tuple[int, tuple[s
 
 @lru_cache(maxsize=_WARNINGS_MAX)
 def _shortened(ttl: int, longest: int) -> tuple[str, ...]:
-    """The warning that nearly every certificate has of a role with a `max_ttl` alone."""
+    """Format the warning for a capped TTL. Cached: a role with only `max_ttl` causes it on nearly every request."""
     shown = f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(longest)}"'
     return (f"{shown}, so maxTTL is being used",)
 

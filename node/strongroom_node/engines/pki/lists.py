@@ -1,7 +1,7 @@
-"""Revocation lists from entries that are encoded already (RFC 5280, section 5). Pure.
+"""CRL assembly from pre-encoded entries (RFC 5280, section 5). Pure.
 
-Everything but entries and lengths is taken from an empty list that the library signs, so its encoding is the library's.
-The library itself takes 1.3 s for 100,000 entries.
+Everything except the entries and lengths is copied from an empty CRL that the library signs, so the encoding is the
+library's. The library alone would take 1.3 s for 100,000 entries.
 """
 
 from collections.abc import Sequence
@@ -27,7 +27,7 @@ from strongroom_node.engines.pki.signing import Signer, SigningWay, moment, sign
 ISSUER_FIELD: Final = 2
 """Position of the issuer in a TBSCertList. The name is put there afterwards, because the library would re-encode it."""
 _REASON: Final = bytes.fromhex("300c300a0603551d1504030a01")
-"""Everything of an entry's extensions but the reason itself, which is the last byte."""
+"""The encoded reasonCode entry extension, without the reason itself, which is the last byte."""
 
 
 ALGORITHMS: Final = {
@@ -42,11 +42,11 @@ ALGORITHMS: Final = {
     "ECDSAWithSHA512": (512, False),
     "Ed25519": (0, False),
 }
-"""How lists and OCSP answers are signed: the hash's bits, and whether with PSS."""
+"""Signature algorithms for CRLs and OCSP responses: the hash size in bits, and whether PSS is used."""
 
 
 class Frame(NamedTuple):
-    """An empty list, taken apart: what comes before the entries, what after them, and how it is signed."""
+    """The parts of an empty CRL: the fields before and after the entries, and the signature algorithm."""
 
     before: bytes
     after: bytes
@@ -54,13 +54,13 @@ class Frame(NamedTuple):
 
 
 def entry(serial: int, revoked: int, reason: int = 0) -> bytes:
-    """One revoked certificate: its serial number, when it was revoked, and why, unless that is unspecified."""
+    """Encode a CRL entry: the serial number, the revocation time, and the reason unless it is unspecified."""
     why = _REASON + bytes((reason,)) if reason else b""
     return element(SEQUENCE, integer(serial) + time(revoked) + why)
 
 
 def make_frame(signer: Signer, way: SigningWay, number: int, times: tuple[int, int], base: int | None = None) -> Frame:
-    """The frame of a list with that number, from one time to the other; `base` is the list that a delta changes."""
+    """Build the frame of a CRL. `times` is (thisUpdate, nextUpdate); `base` is a delta CRL's base CRL number."""
     builder = (
         x509.CertificateRevocationListBuilder(x509.Name([]), moment(times[0]), moment(times[1]))
         .add_extension(signer.key_id, critical=False)
@@ -71,28 +71,28 @@ def make_frame(signer: Signer, way: SigningWay, number: int, times: tuple[int, i
     options = signing_options(signer.private, way)
     template = builder.sign(signer.private, **options).tbs_certlist_bytes
     signed = replace_part(template, ISSUER_FIELD, signer.name.public_bytes())
-    extensions = part(signed, 5)  # behind version, algorithm, issuer and two times
+    extensions = part(signed, 5)  # follows the version, algorithm, issuer and two times
     return Frame(signed[content_at(signed) : -len(extensions)], extensions, part(signed, 1))
 
 
 def opening(frame: Frame, entries_bytes: int) -> bytes:
-    """The signed part of a list up to its first entry."""
+    """Encode the TBSCertList up to its first entry."""
     start = frame.before + (header(SEQUENCE, entries_bytes) if entries_bytes else b"")
     return header(SEQUENCE, len(start) + entries_bytes + len(frame.after)) + start
 
 
 def whole_opening(frame: Frame, entries_bytes: int, signature: bytes) -> tuple[bytes, bytes]:
-    """What stands before and after the entries of a signed list."""
+    """Return the bytes that precede and follow the entries of a signed CRL."""
     start = opening(frame, entries_bytes)
     end = frame.after + frame.algorithm + bits(signature)
     return header(SEQUENCE, len(start) + entries_bytes + len(end)) + start, end
 
 
 class Signing:
-    """The signature of a list, which gets its bytes piece by piece. Ed25519 has to see them all at once."""
+    """An incremental signature over a CRL. Ed25519 cannot sign a digest, so its input is buffered."""
 
     def __init__(self, signer: Signer, way: SigningWay) -> None:
-        """Begin with nothing."""
+        """Start with empty input."""
         self._private = signer.private
         self._options = signing_options(signer.private, way)
         algorithm = self._options["algorithm"]
@@ -100,14 +100,14 @@ class Signing:
         self._pieces: list[bytes] = []
 
     def update(self, piece: bytes) -> None:
-        """Take the next bytes."""
+        """Append bytes to the input."""
         if self._hash is None:
             self._pieces.append(piece)
         else:
             self._hash.update(piece)
 
     def sign(self) -> bytes:
-        """The signature of all of them."""
+        """Sign the accumulated input."""
         private = self._private
         if isinstance(private, ed25519.Ed25519PrivateKey) or self._hash is None:
             return private.sign(b"".join(self._pieces))  # type: ignore[call-arg]  # only Ed25519 has no hash
@@ -118,7 +118,7 @@ class Signing:
 
 
 def whole_list(signer: Signer, way: SigningWay, frame: Frame, entries: Sequence[bytes]) -> bytes:
-    """A short list in one piece."""
+    """Build and sign a small CRL in memory."""
     body = b"".join(entries)
     signing = Signing(signer, way)
     signing.update(opening(frame, len(body)) + body + frame.after)

@@ -11,7 +11,7 @@ import msgspec
 _LABEL: Final = r"[A-Za-z0-9]+(?:-+[A-Za-z0-9]+)*"
 _HOST: Final = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")
 _HOSTS_MAX: Final = 256
-"""Names that are known: a name is looked at up to four times on its way into a certificate and the inventory."""
+"""Size of the cache. A name is checked up to four times while a certificate is issued and indexed."""
 _WILD_LABEL: Final = re.compile(rf"(?:{_LABEL})?\*(?:{_LABEL})?")
 _ATOM: Final = r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~-]+"
 _MAILBOX: Final = re.compile(rf'(?:{_ATOM}(?:\.{_ATOM})*|"(?:[ !#-\[\]-~]|\\[ -~])+")@[\w-]+(?:\.[\w-]+)*', re.ASCII)
@@ -27,12 +27,12 @@ _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 HOST_CHARACTERS_MAX: Final = 253
 LABEL_CHARACTERS_MAX: Final = 63
-"""RFC 1035, section 2.3.4, as text."""
+"""Limits on the text form of a name (RFC 1035, section 2.3.4)."""
 _LABELS: Final = re.compile(rf"(?:[^.]{{1,{LABEL_CHARACTERS_MAX}}}\.)*[^.]{{1,{LABEL_CHARACTERS_MAX}}}")
 
 
 class Written(msgspec.Struct, frozen=True):
-    """A host name or an email address, taken apart. `host` is in lower case, without mailbox and wildcard label."""
+    """A parsed host name or email address. `host` is lowercase, without the local part or wildcard label."""
 
     text: str
     host: str
@@ -41,18 +41,18 @@ class Written(msgspec.Struct, frozen=True):
 
     @property
     def is_email(self) -> bool:
-        """True for an email address."""
+        """Return whether the name is an email address."""
         return "@" in self.text
 
 
 class NameInvalid(ValueError):
-    """The text can be no name, whatever a role allows."""
+    """The name is malformed, regardless of what a role allows."""
 
 
 def read_name(text: str) -> Written:
-    """Take a name apart. Raises NameInvalid.
+    """Parse a host name or an email address. Raises NameInvalid.
 
-    A wildcard is one `*` in the first label (RFC 6125, section 6.4.3), and not in an email address.
+    A wildcard is a single `*` in the first label (RFC 6125, section 6.4.3), and is not allowed in an email address.
     """
     if _CONTROL.search(text):
         raise NameInvalid("a name has no control characters")
@@ -70,7 +70,7 @@ def read_name(text: str) -> Written:
 
 
 def to_ascii(text: str) -> str:
-    """A host name as DNS has it. Raises NameInvalid for a label that is empty or too long, or cannot be written so."""
+    """Convert a host name to ASCII (IDNA). Raise NameInvalid if a label is empty, too long or not convertible."""
     if not text.isascii():
         try:
             text = idna.encode(text, uts46=True).decode()
@@ -82,7 +82,7 @@ def to_ascii(text: str) -> str:
 
 
 def is_host(text: str) -> bool:
-    """True for a host name in ASCII, also one that begins with `*.`."""
+    """Return whether the text is an ASCII host name, optionally with a leading `*.`."""
     return len(text) <= HOST_CHARACTERS_MAX and _is_host(text)
 
 
@@ -120,14 +120,14 @@ def is_uri(text: str) -> bool:
 
 
 def is_wild_label(label: str) -> bool:
-    """True for a first label with one `*`: `*`, `web*`, `*-1`, `w*b`."""
+    """Return whether a label is a valid wildcard with one `*`: `*`, `web*`, `*-1` or `w*b`."""
     return len(label) <= LABEL_CHARACTERS_MAX and _WILD_LABEL.fullmatch(label) is not None
 
 
 def read_address(text: str) -> IPv4Address | IPv6Address | None:
-    """An IP address, if the text is one."""
+    """Parse an IP address, or return None if the text is not one."""
     if ":" not in text and not text[-1:].isdigit():
-        return None  # nearly every name: the library takes 30 us to say so
+        return None  # fast path for host names, which the library takes 30 us to reject
     try:
         return None if "%" in text else ip_address(text)
     except ValueError:
@@ -135,7 +135,7 @@ def read_address(text: str) -> IPv4Address | IPv6Address | None:
 
 
 def written_address(text: str) -> str:
-    """Return the canonical form of an IP address, or "" if the text is none. An IPv4-mapped address becomes IPv4."""
+    """Return the canonical form of an IP address, or "" for other text. An IPv4-mapped address becomes IPv4."""
     address = read_address(text)
     if isinstance(address, IPv6Address):
         address = address.ipv4_mapped or address

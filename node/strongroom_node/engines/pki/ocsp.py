@@ -1,4 +1,4 @@
-"""Answers about one certificate (RFC 6960), from any node and without a token."""
+"""The OCSP responder (RFC 6960), which runs on any node and requires no token."""
 
 from typing import Any, Final, NamedTuple
 
@@ -23,11 +23,11 @@ from strongroom_node.sdk.response import Answer, Response
 TYPE: Final = "application/ocsp-response"
 QUESTION_TYPE: Final = "application/ocsp-request"
 REQUEST_BYTES_MAX: Final = 2 << 10
-"""Of a question about one certificate, which has 80 bytes, or 120 with a nonce."""
+"""Maximum request size. A request for one certificate is 80 bytes, or 120 with a nonce."""
 NONCE_BYTES_MAX: Final = 128
 """RFC 9654, section 2.1. The CA key signs the nonce, and chosen-prefix collisions need room for chosen bytes."""
 KEPT_MAX: Final = 5_000
-"""Answers that are kept: 2 MB. All are dropped when there are more."""
+"""Maximum number of cached responses (2 MB). The cache is cleared when it is full."""
 
 _REASONS: Final = {
     1: x509.ReasonFlags.key_compromise,
@@ -46,7 +46,7 @@ _STATUS: Final = {
 
 
 class Kept(NamedTuple):
-    """An answer that was given, and what it was made of: it is given again while that is the same."""
+    """A cached response with its inputs. It is reused up to `until`, as long as the inputs are unchanged."""
 
     until: int
     issuer: OpenIssuer
@@ -61,12 +61,12 @@ def _refused(status: ocsp.OCSPResponseStatus) -> Response:
 
 
 async def answer_post(engine: PKIEngine, request: Request) -> Response | None:
-    """Answer a question that came as a body."""
+    """Handle an OCSP request in a POST body."""
     return await _answer(engine, request.body)
 
 
 async def answer_get(engine: PKIEngine, request: Request) -> Response | None:
-    """Answer a question that stands in the URL, in base64."""
+    """Handle a base64 OCSP request in the URL."""
     try:
         return await _answer(engine, decode_base64(request.fields["req"]))
     except Base64Invalid:
@@ -83,8 +83,8 @@ async def _answer(engine: PKIEngine, raw: bytes) -> Response:
         issuer = _issuer_of(engine, asked)
     except (*UNREADABLE, NotImplementedError):
         return _refused(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
-    if issuer is None or asked.serial_number < 0:  # the library writes no answer about a negative one
-        return _refused(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not ours to tell
+    if issuer is None or asked.serial_number < 0:  # the library cannot encode a negative serial number
+        return _refused(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative
     known = engine.view.get_checked(REVOKED + serial_key(asked.serial_number), records.decode_revoked)
     if known is not None and known.authority != issuer.authority:
         known = None
@@ -112,7 +112,7 @@ def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
 
 
 def _issuer_of(engine: PKIEngine, asked: ocsp.OCSPRequest) -> OpenIssuer | None:
-    """The issuer that a question names by hashes of its name and its key."""
+    """Find the issuer that matches the request's issuer name hash and issuer key hash."""
     for name in engine.issuers().names:
         issuer = engine.issuer(name)
         if issuer.hashes(asked.hash_algorithm) == (asked.issuer_name_hash, asked.issuer_key_hash):
@@ -129,7 +129,7 @@ def _signed(
     now: int,
     expiry: int,
 ) -> bytes:
-    """An answer. A serial number that is not known is good: not every certificate is stored."""
+    """Build and sign a response. An unknown serial number is `good`, because not every certificate is stored."""
     builder = ocsp.OCSPResponseBuilder().add_response_by_hash(
         issuer_name_hash=asked.issuer_name_hash,
         issuer_key_hash=asked.issuer_key_hash,

@@ -21,7 +21,7 @@ _FILE_NAME: Final = re.compile(r"[\w.~/\\: -]{1,255}\.[A-Za-z][A-Za-z0-9]{1,3}|(
 
 
 def describe_label(label: str) -> str:
-    """Say what a PEM block with this label holds, or return "" for an unknown label."""
+    """Describe what a PEM block with this label holds, or return "" for an unknown label."""
     if label == "ENCRYPTED PRIVATE KEY":
         return "a password-protected key"
     if label.endswith("PRIVATE KEY"):

@@ -1,4 +1,4 @@
-"""Policies in certificates (RFC 5280, section 4.2.1.4): an OID, or one with a notice and an address to read more."""
+"""Certificate policies (RFC 5280, section 4.2.1.4): an OID, optionally with a user notice and a CPS URI."""
 
 from typing import Any, ClassVar, Final
 
@@ -9,11 +9,11 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, FieldInvalid, StringList
 
 NOTICE_CHARACTERS_MAX: Final = 200
-"""Of a displayed text, by the same section."""
+"""The limit on DisplayText in RFC 5280, section 4.2.1.4."""
 
 
 class Policy(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """One policy as Vault writes it in JSON."""
+    """One policy in Vault's JSON format."""
 
     oid: str
     notice: str = ""
@@ -21,13 +21,13 @@ class Policy(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
 
 
 class Policies(Field):
-    """OIDs, or objects with `oid`, `notice` and `cps`. Each is a text in the role: the OID, or the object in JSON."""
+    """A list of OIDs, or of objects with `oid`, `notice` and `cps`. The role stores each as a string: OID or JSON."""
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "array", "items": {}}
 
     def coerce(self, value: Any) -> Any:
-        """A list of texts. A text may also hold the whole list in JSON."""
+        """Convert the value to a list of strings. A single string may hold the whole list as JSON."""
         try:
             if isinstance(value, str) and value.lstrip().startswith("["):
                 value = msgspec.json.decode(value)
@@ -46,7 +46,7 @@ def _written(item: dict[str, Any]) -> str:
 
 
 def read_oid(text: str) -> x509.ObjectIdentifier:
-    """An object identifier. Raises BadRequest."""
+    """Parse a dotted object identifier. Raises BadRequest."""
     try:
         return x509.ObjectIdentifier(text.strip())
     except ValueError:
@@ -54,7 +54,7 @@ def read_oid(text: str) -> x509.ObjectIdentifier:
 
 
 def read_policy(text: str) -> x509.PolicyInformation:
-    """A policy as a role has it. Raises BadRequest."""
+    """Parse a policy from the string that a role stores. Raises BadRequest."""
     if not text.startswith("{"):
         return x509.PolicyInformation(read_oid(text), None)
     try:

@@ -1,8 +1,9 @@
-"""When revocation lists are made, and where they are kept.
+"""CRL building, scheduling and storage.
 
-A list belongs to an authority: a name with its key, whatever certificates it has had. Its entries stand encoded in
-parts, by the week in which their certificates end. A part only grows, and the list's head says how many bytes of each
-belong to it: so the old list stays whole until the new head is there, and a new one needs few records.
+A CRL belongs to a CA: a subject and key, shared by all its issuer certificates. Encoded entries are stored in parts,
+grouped by the week in which their certificates expire. Parts are append-only, and the CRL's head records how many bytes
+of each part it includes. The old CRL therefore stays intact until the new head is written, and a rebuild writes few
+records.
 """
 
 import asyncio
@@ -22,17 +23,17 @@ LISTS: Final = "list/"
 REVOKED: Final = "revoked/"
 WEEK_SECONDS: Final = 7 * 24 * 3600
 PART_BYTES_MAX: Final = 64 << 10
-"""Of a part that may still grow: a revocation writes one anew."""
+"""A part stops growing at this size, because each append rewrites the whole part."""
 
 NEW_MAX: Final = 2_000
-"""New entries that one list takes up: 30 ms of work in one transaction. More of them take several lists."""
+"""Pending entries per rebuild: 30 ms of work in one transaction. More entries take several rebuilds."""
 WEEKS_MAX: Final = 64
-"""Weeks of which one list takes up new entries: each may write a part anew, and a transaction has 8 MiB at most."""
+"""Weeks that one rebuild adds entries to. Each may rewrite a part, and a transaction is limited to 8 MiB."""
 DELTA_ENTRIES_MAX: Final = 15_000
-"""A delta with more is no shorter than what it saves; a complete list is made then."""
+"""A larger delta CRL would save nothing, so the complete CRL is rebuilt instead."""
 
 _PARTS_A_TURN: Final = 8
-"""Parts that are read before other requests have their turn: 0.5 ms."""
+"""Parts that are read before yielding to other requests: 0.5 ms."""
 _CONFLICTS_MAX: Final = 10
 NO_SIGNER: Final = (
     "Issuer equivalency set with associated keys lacked an issuer with CRL Signing KeyUsage; refusing to rebuild CRL "
@@ -41,19 +42,19 @@ NO_SIGNER: Final = (
 
 
 class Lister(NamedTuple):
-    """Who signs the lists of an authority, and how."""
+    """The signer of a CA's CRLs or OCSP responses, and its signature options."""
 
     signer: Signer
     way: SigningWay
 
 
 def head_of(engine: PKIEngine, authority: str) -> ListHead | None:
-    """The complete list of an authority, without its entries."""
+    """Return the head of a CA's complete CRL: everything except its entries."""
     return engine.view.get_checked(f"{LISTS}{authority}/head", records.decode_head)
 
 
 def delta_of(engine: PKIEngine, authority: str) -> Delta | None:
-    """What was revoked since."""
+    """Return a CA's stored delta CRL, if any."""
     return engine.view.get_checked(f"{LISTS}{authority}/delta", records.decode_delta)
 
 
@@ -78,17 +79,17 @@ async def find_delta(engine: PKIEngine, authority: str) -> Delta | None:
 
 
 def new_key(authority: str, ends: int, serial: str) -> str:
-    """Where an entry stands until a complete list has it."""
+    """Return the storage key of a pending entry, which no complete CRL includes yet."""
     return f"{LISTS}{authority}/new/{max(0, ends) // WEEK_SECONDS:08x}/{serial}"
 
 
 def put_new(tx: Transaction, authority: str, ends: int, serial: str, encoded: bytes) -> None:
-    """Put an entry among those that the next list takes up."""
+    """Store a pending entry for the next CRL."""
     tx.put(new_key(authority, ends, serial), encoded)
 
 
 def pieces(engine: PKIEngine, authority: str, head: ListHead) -> Iterable[bytes]:
-    """The bytes of a list, part by part."""
+    """Yield the bytes of a CRL, part by part."""
     yield head.opening
     if not head.is_disabled:
         for key, size in head.parts:
@@ -101,14 +102,14 @@ def _part(engine: PKIEngine, authority: str, key: str) -> bytes:
 
 
 def lister_of(engine: PKIEngine, name: str, usage: str) -> Lister:
-    """An issuer that signs lists or OCSP answers. Raises BadRequest if it may not, or cannot."""
+    """Return an issuer's signer for CRLs or OCSP responses. Raise BadRequest if it lacks the usage or its key."""
     issuer = engine.issuer(name)
     algorithm = issuer.stored.revocation_signature_algorithm
     return Lister(engine.signer(name, issuer, usage), SigningWay(*ALGORITHMS.get(algorithm, (256, False))))
 
 
 def find_lister(engine: PKIEngine, authority: str, usage: str = CRL_SIGNING) -> Lister | None:
-    """An issuer of an authority that may sign lists, the default one first."""
+    """Find a signer for `usage` among a CA's issuers, preferring the default issuer."""
     known = engine.issuers()
     for name in sorted(known.names, key=lambda name: name != known.default):
         issuer = engine.issuer(name)
@@ -118,30 +119,30 @@ def find_lister(engine: PKIEngine, authority: str, usage: str = CRL_SIGNING) -> 
 
 
 def authorities(engine: PKIEngine) -> dict[str, OpenIssuer]:
-    """Each authority of the mount that has a key here, with one of its issuers."""
+    """Map each CA whose key is in the mount to one of its issuers."""
     found = (engine.issuer(name) for name in engine.issuers().names)
     return {issuer.authority: issuer for issuer in found if issuer.stored.key}
 
 
-# --- making lists
+# --- building CRLs
 
 
 async def publish_missing(engine: PKIEngine) -> None:
-    """Make the first list of each authority that has none: to be called when one has come, or has got its key."""
+    """Build the first CRL of each CA that has none. Call this after adding an issuer or a key."""
     for authority in authorities(engine):
         if head_of(engine, authority) is None and find_lister(engine, authority) is not None:
             await publish(engine, authority)
 
 
 async def publish_with(engine: PKIEngine, authority: str, key: str) -> None:
-    """Make a list that has a new entry. Those that wait together share one."""
+    """Rebuild the CRL if the entry at `key` is still pending. Concurrent callers share one rebuild."""
     async with engine.publishing:
         if engine.view.index_of(key):
             await publish(engine, authority)
 
 
 async def publish(engine: PKIEngine, authority: str) -> None:
-    """Make a complete list, and a delta that says nothing yet. Raises BadRequest if nobody may sign it."""
+    """Rebuild a CA's complete CRL and reset its delta CRL. Raise BadRequest if no issuer may sign it."""
     lister = find_lister(engine, authority)
     if lister is None:
         raise BadRequest(f"{NO_SIGNER}: {authority}")
@@ -153,7 +154,7 @@ async def publish(engine: PKIEngine, authority: str) -> None:
 
 
 async def _publish(engine: PKIEngine, authority: str, lister: Lister) -> bool | None:
-    """One try: whether the list took up all new entries, or None if another list was made meanwhile."""
+    """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
     folder, config, now = f"{LISTS}{authority}/", engine.list_config(), engine.now()
     before = head_of(engine, authority)
     waiting = [] if config.disable else engine.view.walk(folder + "new", limit=NEW_MAX)
@@ -197,22 +198,22 @@ async def _publish(engine: PKIEngine, authority: str, lister: Lister) -> bool | 
 
 
 def _of_first_weeks(names: list[str]) -> list[str]:
-    """The new entries that one list takes up, of those that wait; they stand in the order of their weeks."""
+    """Select the pending entries of the first `WEEKS_MAX` weeks. `names` is sorted by week."""
     weeks = list(dict.fromkeys(name.partition("/")[0] for name in names))
     return names if len(weeks) <= WEEKS_MAX else [name for name in names if name < weeks[WEEKS_MAX]]
 
 
 def _next_number(engine: PKIEngine, authority: str, head: ListHead | None) -> int:
-    """Lists and deltas are counted together (RFC 5280, section 5.2.3)."""
+    """Return the next CRL number. Complete and delta CRLs share one sequence (RFC 5280, section 5.2.3)."""
     delta = delta_of(engine, authority)
     return 1 + max(0 if head is None else head.number, 0 if delta is None else delta.number)
 
 
 def _over(head: ListHead | None) -> set[str]:
-    """Weeks that were over when the last list was made.
+    """Return the weeks that had already passed when the last CRL was built.
 
-    An entry stays until it was on a list that was made after its certificate had ended (RFC 5280, section 3.3). So a
-    week that gets new entries stays once more.
+    An entry must remain until it has appeared on a CRL issued after its certificate expired (RFC 5280, section 3.3).
+    The caller therefore keeps a week for one more CRL if it receives new entries.
     """
     if head is None or head.is_disabled:
         return set()
@@ -223,7 +224,7 @@ def _over(head: ListHead | None) -> set[str]:
 def _grown(
     engine: PKIEngine, authority: str, head: ListHead | None, taken: list[str]
 ) -> tuple[dict[str, bytes], dict[str, int]]:
-    """The parts that new entries change, and the size of every part."""
+    """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
     sizes = {} if head is None else dict(head.parts)
     grown: dict[str, bytearray] = {}
     last: dict[str, int] = {}
@@ -275,15 +276,15 @@ def _sign_delta(lister: Lister, base: int, number: int, validity: tuple[int, int
 
 
 async def keep_current(engine: PKIEngine) -> None:
-    """Make anew what ends soon, and deltas that are due. Called about once a minute on the active node.
+    """Rebuild CRLs that expire soon and delta CRLs that are due. Runs about once a minute on the active node.
 
-    Also lists that lack an entry whose request should have made them: its node stopped before that.
+    Also rebuild a CRL that lacks an entry because the node that handled the revocation stopped before the rebuild.
     """
     config, now = engine.list_config(), engine.now()
     grace = parse_duration(config.auto_rebuild_grace_period)
     expiry = parse_duration(config.expiry)
     for authority in authorities(engine):
-        await asyncio.sleep(0)  # each CA looks at all issuers
+        await asyncio.sleep(0)  # each CA scans all issuers
         if find_lister(engine, authority) is None:
             continue
         head, delta = head_of(engine, authority), delta_of(engine, authority)

@@ -1,4 +1,4 @@
-"""What a PKI mount stores. New fields come last and have a default, so that every later version opens old records."""
+"""The stored records of a PKI mount. Add new fields last, with a default, so that old records remain readable."""
 
 from typing import Any, Final
 
@@ -8,7 +8,7 @@ USAGES: Final = ("crl-signing", "issuing-certificates", "ocsp-signing", "read-on
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_hash=True):
-    """What may be issued. Fields are those of the API; durations are seconds, 0 meaning the mount's."""
+    """The rules for issuing certificates. Fields match the API; durations are seconds, and 0 means the mount's TTL."""
 
     allow_any_name: bool = False
     allow_bare_domains: bool = False
@@ -69,7 +69,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_
 
 
 class Addresses(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Where whoever holds a certificate finds its issuer, its revocation lists and its OCSP server."""
+    """The URLs at which a relying party finds a certificate's issuer, CRLs and OCSP responder."""
 
     issuing_certificates: tuple[str, ...] = ()
     crl_distribution_points: tuple[str, ...] = ()
@@ -79,17 +79,17 @@ class Addresses(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_empty(self) -> bool:
-        """True if there is no address that a certificate would have."""
+        """Return whether no issuer, CRL or OCSP URL is set. Delta CRL URLs do not count."""
         return not (self.issuing_certificates or self.crl_distribution_points or self.ocsp_servers)
 
     @property
     def has_urls(self) -> bool:
-        """True if any URL is set."""
+        """Return whether any URL is set."""
         return not self.is_empty or bool(self.delta_crl_distribution_points)
 
 
 class Cluster(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What templates in addresses stand for, and where ACME's clients find the mount."""
+    """The mount's external URLs, used by URL templates and by ACME clients."""
 
     path: str = ""
     aia_path: str = ""
@@ -98,14 +98,14 @@ class Cluster(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Directory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The issuers or the keys of a mount: the name of each by its id, "" for none, and which one is the default."""
+    """A mount's issuers or keys: their names by ID ("" if unnamed), and the default."""
 
     names: dict[str, str] = {}
     default: str = ""
     follows_latest: bool = False
 
     def find(self, reference: str) -> str | None:
-        """The id that is meant by `default`, an id or a name."""
+        """Resolve `default`, an ID or a name to an ID."""
         if reference == "default":
             return self.default or None
         if reference in self.names:
@@ -113,25 +113,25 @@ class Directory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return next((found for found, name in self.names.items() if name and name == reference), None)
 
     def page(self, after: str, limit: int) -> list[str]:
-        """Ids in their order: those greater than `after`, at most `limit` (-1: all)."""
+        """Return the sorted IDs that are greater than `after`, at most `limit` of them (-1: all)."""
         return sorted(name for name in self.names if name > after)[: None if limit < 0 else limit]
 
 
 class Key(msgspec.Struct, frozen=True, kw_only=True):
-    """A private key (PKCS#8 in DER) and its public half (SubjectPublicKeyInfo)."""
+    """A private key (PKCS#8 DER) and its public key (SubjectPublicKeyInfo)."""
 
     private: bytes
     public: bytes
 
     def __repr__(self) -> str:
-        """Without the private key."""
+        """Omit the private key."""
         return "<Key>"
 
 
 class Issuer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One certificate of an authority. `key` is the id of its key here, "" if that is elsewhere.
+    """One certificate of a CA. `key` is the ID of its private key, or "" if the mount does not have it.
 
-    `chain` has the ids of the issuers from this one up to a root; `manual_chain` is the operator's choice of it.
+    `chain` holds the issuer IDs from this issuer up to a root. `manual_chain` is the operator's override.
     """
 
     certificate: bytes
@@ -146,12 +146,12 @@ class Issuer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def way(self) -> tuple[str, ...]:
-        """The ids of this issuer and those above it, as answers have them."""
+        """Return the issuer IDs of the chain shown in responses: the manual chain, or else the computed one."""
         return self.manual_chain or self.chain
 
 
 class Certificate(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A certificate that was issued: in DER, by which issuer, with which role and for whom."""
+    """An issued certificate in DER, with its issuer, role and requester."""
 
     certificate: bytes
     issuer: str = ""
@@ -160,9 +160,9 @@ class Certificate(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class Revoked(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A certificate that was taken back: by which authority, through which issuer, when and why, and when it ends.
+    """A revocation: the CA and issuer, the revocation time and reason, and the certificate's expiry (`ends`).
 
-    Times are Unix seconds; `reason` is a number of RFC 5280, section 5.3.1.
+    Times are Unix seconds. `reason` is a CRLReason code (RFC 5280, section 5.3.1).
     """
 
     authority: str
@@ -173,10 +173,10 @@ class Revoked(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class ListHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A complete revocation list: `opening`, the bytes of its parts, `closing`.
+    """The head of a complete CRL, whose DER is `opening`, the bytes of its parts, and `closing`.
 
-    `parts` has the key of each part, below the authority's folder, with how many of its bytes belong to the list. They
-    are kept while lists are disabled, but not sent then.
+    `parts` holds each part's key, relative to the CA's prefix, and how many of its bytes belong to this CRL. While CRLs
+    are disabled, the parts are retained but not served.
     """
 
     number: int
@@ -189,7 +189,7 @@ class ListHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Delta(msgspec.Struct, frozen=True, kw_only=True):
-    """What was revoked since the complete list, as a signed list."""
+    """A signed delta CRL, with the revocations since the complete CRL."""
 
     number: int
     made: int
@@ -198,7 +198,7 @@ class Delta(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ListConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How lists and OCSP answers are made. Durations are texts, as they were written."""
+    """The CRL and OCSP configuration. Durations are strings, stored as written."""
 
     expiry: str = "72h"
     disable: bool = False
@@ -226,5 +226,5 @@ decode_delta: Final = msgspec.msgpack.Decoder(Delta).decode
 
 
 def shown(record: msgspec.Struct) -> dict[str, Any]:
-    """A record as answers show it."""
+    """Convert a record to response data."""
     return msgspec.structs.asdict(record)

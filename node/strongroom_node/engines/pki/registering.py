@@ -39,7 +39,7 @@ NO_CRL_SIGN: Final = (
 
 
 def check_name(known: Directory, path: str, name: str, own: str = "") -> str:
-    """The same name, if it can be that of a key or an issuer, and no other has it. Raises BadRequest."""
+    """Validate the name of a key or an issuer and return it. Raise BadRequest if it is invalid or in use."""
     if not name:
         return name
     what = _WHAT[path]
@@ -70,7 +70,7 @@ def _put_names(tx: Transaction, path: str, names: Mapping[str, str]) -> Director
 
 
 def drop_name(tx: Transaction, path: str, found: str) -> bool:
-    """Take a key or an issuer out of its directory. True if it was the default, which is nothing now."""
+    """Remove a key or an issuer from its directory. If it was the default, clear the default and return True."""
     known = directory(tx, path)
     was_default = known.default == found
     names = {other: name for other, name in known.names.items() if other != found}
@@ -192,7 +192,7 @@ def default_usage(certificate: Certificate) -> tuple[str, ...]:
 
 
 def has_crl_sign(certificate: Certificate) -> bool:
-    """Tell whether clients accept CRLs from a CA: its key usage has cRLSign, or is absent (RFC 5280, 6.3.3)."""
+    """Return whether clients accept CRLs from a CA: its key usage has cRLSign, or is absent (RFC 5280, 6.3.3)."""
     usages = decode_key_usage(certificate.extensions)
     return usages is None or "CRLSign" in usages
 

@@ -1,4 +1,4 @@
-"""Certificates that are taken back: by operators, by whoever has the key, or because their lease has ended."""
+"""Certificate revocation: by an operator, by the holder of the private key, or through a lease."""
 
 from typing import Any, Final
 
@@ -59,7 +59,7 @@ class IssuerMissing(BadRequest):
 
 
 async def revoke(engine: PKIEngine, request: Request) -> Response | None:
-    """Take a certificate back: by its serial number, or one that was not stored by itself."""
+    """Revoke a certificate, identified by its serial number or given in PEM if it was not stored."""
     certificate, issuer = await _find_certificate(engine, request)
     return await revoke_certificate(engine, certificate, issuer)
 
@@ -112,7 +112,7 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Certif
 
 
 def find_stored(engine: PKIEngine, serial: int) -> tuple[Certificate, str] | None:
-    """A stored certificate and the id of its issuer."""
+    """Return the stored certificate with this serial number and the ID of its issuer, or None."""
     packed = engine.view.get(CERTIFICATES + serial_key(serial))
     if packed is None:
         return None
@@ -137,7 +137,7 @@ async def _find_signing_issuer(engine: PKIEngine, certificate: Certificate) -> s
 async def revoke_certificate(
     engine: PKIEngine, certificate: Certificate, issuer: str, reason: int = 0
 ) -> Response | None:
-    """Revoke a certificate, and wait for a list that says so unless lists are made by time. Twice is once."""
+    """Revoke a certificate and, unless `auto_rebuild` is set, wait for a CRL that lists it. Idempotent."""
     serial, config, now = serial_key(certificate.serial_number), engine.list_config(), engine.now()
     ends = int(certificate.not_valid_after_utc.timestamp())
     # A deleted issuer's certificates are revoked by another issuer of the same CA.
@@ -168,16 +168,17 @@ async def revoke_certificate(
 
 
 def _note(tx: Transaction, number: int, known: Revoked) -> None:
-    """Store a revocation, for the certificate of that serial number, and for the next list."""
+    """Store a revocation under its serial number, and as a pending entry for the next CRL."""
     serial = serial_key(number)
     tx.put(REVOKED + serial, records.encode(known))
     put_new(tx, known.authority, known.ends, serial, entry(number, known.time, known.reason))
 
 
 async def _is_listed(engine: PKIEngine, authority: str, ends: int, serial: str) -> bool:
-    """Wait for a list with an entry, unless lists are made by time. False if nobody may sign one.
+    """Wait until a CRL lists the entry, unless `auto_rebuild` is set. Return False if no issuer may sign the CRL.
 
-    Also where it was revoked before: that request may have failed, or its node stopped, before there was a list.
+    This also runs for a repeated revocation: the first request may have failed, or its node may have stopped, before
+    the CRL was rebuilt.
     """
     key = new_key(authority, ends, serial)
     if engine.list_config().auto_rebuild or not engine.view.index_of(key):
@@ -189,12 +190,12 @@ async def _is_listed(engine: PKIEngine, authority: str, ends: int, serial: str) 
 
 
 def revocation(known: Revoked) -> dict[str, Any]:
-    """When a certificate was revoked, as answers have it."""
+    """Return the revocation time fields of a response."""
     return {"revocation_time": known.time, "revocation_time_rfc3339": shown_moment(known.time)}
 
 
 async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
-    """Take back an issuer: it issues nothing more, and the authority above it, if it is here, has it on its list."""
+    """Revoke an issuer: it can no longer issue, and its parent CA lists it on a CRL if that CA is in this mount."""
     with engine.view.transaction() as tx:
         known = directory(tx, ISSUER_DIRECTORY)
         name = find_issuer(known, request.fields["issuer_ref"])
@@ -211,7 +212,7 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _note_above(tx: Transaction, issuer: OpenIssuer, now: int) -> tuple[str, list[str]]:
-    """Revoke the certificate of an issuer with the authority that signed it, "" if that cannot be; and warnings."""
+    """Record an issuer's revocation with its parent CA. Return that CA's ID ("" if not possible) and warnings."""
     if len(issuer.stored.chain) < 2:
         return "", ["The authority that signed this issuer is not here: ask it to revoke the certificate."]
     signer, serial = issuer.stored.chain[1], issuer.certificate.serial_number

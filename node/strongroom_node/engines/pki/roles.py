@@ -1,4 +1,4 @@
-"""Roles: what may be issued, and to whom."""
+"""Roles, which define the certificates that may be issued."""
 
 from dataclasses import replace
 from typing import Any, Final
@@ -22,7 +22,7 @@ from strongroom_node.sdk.response import Response
 
 _DURATIONS: Final = ("ttl", "max_ttl", "not_before_duration")
 ITEMS_MAX: Final = 1000
-"""Items of all lists of a role together: each certificate is compared with them."""
+"""Maximum items in all lists of a role together. Every request is compared with them."""
 
 _LEASES: Final = (
     "it is encouraged to disable generate_lease and rely on PKI's native capabilities when possible; this option can "
@@ -31,7 +31,7 @@ _LEASES: Final = (
 
 
 async def write(engine: PKIEngine, request: Request) -> Response | None:
-    """Make a role, or put another in its place; PATCH changes what is given."""
+    """Create or replace a role, or with PATCH update only the fields provided."""
     role = await ROLES.change(engine, request, _apply_request)
     response = Response(data=describe_role(role))
     _warn(engine, role, response)
@@ -169,7 +169,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "allowed_user_ids": StringList("Patterns of user ids in the subject."),
     "use_csr_common_name": Bool("Whether the common name is that of the CSR.", default=True),
     "use_csr_sans": Bool("Whether the alternative names are those of the CSR.", default=True),
-    # --- times
+    # --- validity
     "ttl": Duration("How long certificates last if a request does not say."),
     "max_ttl": Duration("How long certificates may last."),
     "not_before_duration": Duration("How long before now they begin, for clocks that are late.", default=30),
@@ -202,7 +202,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "province": StringList("ST of the subject."),
     "street_address": StringList("Street of the subject."),
     "postal_code": StringList("Postal code of the subject."),
-    # --- what is kept
+    # --- storage and leases
     "generate_lease": Bool("Whether each certificate has a lease, whose end revokes it."),
     "no_store": Bool("Whether certificates are not kept: faster, but only who has one can revoke it."),
 }

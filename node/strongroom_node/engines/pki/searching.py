@@ -1,4 +1,4 @@
-"""What was issued: by serial number, and by name, issuer, role and end, also what ends soon and has no successor."""
+"""Listing and search of issued certificates: by serial number, name, issuer, role, expiry and missing renewal."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -20,27 +20,27 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
 LIST_MAX: Final = 50_000
-"""Serial numbers of one answer: 3 MB."""
+"""Maximum serial numbers per response: 3 MB."""
 DETAILS_MAX: Final = 1_000
-"""Certificates that one answer shows, or places in an index that one page of a search looks at."""
+"""Maximum certificates described per response, and maximum index entries scanned per search page."""
 WALK_MAX: Final = 128
-"""Places that are read at once: as many as most pages need."""
+"""Index entries read at a time, which is enough for most pages."""
 SUCCESSORS_MAX: Final = 100
-"""Later certificates for a name that are looked at; the latest first."""
+"""Maximum later certificates that are examined for a name, latest first."""
 
 
 async def list_certificates(engine: PKIEngine, request: Request) -> Response | None:
-    """Serial numbers of all stored certificates."""
+    """List the serial numbers of all stored certificates."""
     return _serials(engine, request, CERTIFICATES, LIST_MAX)
 
 
 async def list_revoked(engine: PKIEngine, request: Request) -> Response | None:
-    """Serial numbers of those that were revoked."""
+    """List the serial numbers of revoked certificates."""
     return _serials(engine, request, REVOKED, LIST_MAX)
 
 
 async def list_details(engine: PKIEngine, request: Request) -> Response | None:
-    """The same as `certs`, with what each certificate says."""
+    """List the stored certificates like `certs`, with the details of each."""
     response = _serials(engine, request, CERTIFICATES, DETAILS_MAX)
     serials = [] if response is None or response.data is None else response.data.get("keys", [])
     details = {text: _described(engine, serial_key(read_serial(text) or 0)) for text in serials}
@@ -89,7 +89,7 @@ def _shown(engine: PKIEngine, serial: str, stored: records.Certificate, certific
 
 
 async def search(engine: PKIEngine, request: Request) -> Response | None:
-    """A page of the certificates that fit. Where it ends early, `after` says how to go on."""
+    """Return a page of matching certificates. If the search is incomplete, `after` is the cursor to continue from."""
     now, limit = engine.now(), min(max(1, request.get("limit")), DETAILS_MAX)
     until = _moment(request, "ends_before")
     issuer = engine.find_issuer(request.fields["issuer"]) if request.has("issuer") else ""
@@ -111,7 +111,7 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
         if ends < now or (until and ends >= until):
             if until and not request.has("name"):
                 last = ""
-                break  # the rest ends later still
+                break  # the remaining certificates expire even later
             continue
         if request.get("unreplaced", False) and _is_replaced(engine, certificate, ends, latest):
             continue
@@ -122,7 +122,7 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _moment(request: Request, field: str) -> int:
-    """A time of the query: in RFC 3339, or seconds from now as 720h would be written elsewhere."""
+    """Parse an RFC 3339 query field into Unix seconds, or 0 if it is absent. Raises BadRequest."""
     text = str(request.get(field, ""))
     try:
         return read_moment(text, field) if text else 0
@@ -131,7 +131,10 @@ def _moment(request: Request, field: str) -> int:
 
 
 def _places(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
-    """Keys of an index: below a name, where a certificate may have several, or from now on in the order of ends."""
+    """Yield the index keys to scan: those under the requested name, or else those of unexpired certificates.
+
+    A certificate can appear several times under a name. Without a name, the keys are ordered by expiry.
+    """
     after = str(request.get("after", ""))
     folder = ENDS.rstrip("/")
     if request.has("name"):
@@ -147,15 +150,18 @@ def _places(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
 
 
 def _is_replaced(engine: PKIEngine, certificate: Certificate, ends: int, latest: dict[str, list[str]]) -> bool:
-    """True if a certificate that ends later has all names of this one. `latest` keeps the last of each name."""
+    """Return whether an unrevoked certificate that expires later covers all names of this one.
+
+    `latest` caches the most recent serial numbers for each name.
+    """
     names = names_of(certificate)
     if not names:
         return False
     own = serial_key(certificate.serial_number)
-    since = own[:MINUTE_DIGITS]  # clocks of nodes differ by seconds
+    since = own[:MINUTE_DIGITS]  # allow for seconds of clock skew between nodes
     folder = f"{NAMES}{name_folder(names[0])}/"
     if folder not in latest:
-        serials = [name for name in engine.view.list_page(folder) if not name.endswith("/")]  # those are names below
+        serials = [name for name in engine.view.list_page(folder) if not name.endswith("/")]  # skip subdomains
         latest[folder] = serials[: -SUCCESSORS_MAX - 1 : -1]
     for serial in latest[folder]:
         if serial < since:

@@ -1,7 +1,7 @@
-"""How an authority signs, and certificates put together from encoded parts. Pure, but RSA signatures take milliseconds.
+"""CA signatures, and certificate assembly from encoded parts. Pure, but RSA signatures take milliseconds.
 
-The library encodes names, extensions, keys and algorithms. Its builder would take each of them apart again, which costs
-more than the signature.
+The library encodes names, extensions, keys and algorithms. Its certificate builder is not used, because it would parse
+each of them again, which costs more than the signature.
 """
 
 import hashlib
@@ -26,19 +26,19 @@ from strongroom_node.engines.pki.together import Steps
 _VERSION_3: Final = bytes.fromhex("a003020102")
 _EXTENSIONS: Final = 0xA3
 _OWN_ID: Final = bytes.fromhex("301d0603551d0e04160414")
-"""The extension subjectKeyIdentifier before its 20 bytes (RFC 5280, section 4.2.1.2)."""
+"""The encoded subjectKeyIdentifier extension, without its 20-byte value (RFC 5280, section 4.2.1.2)."""
 _NOBODY: Final = x509.Name([])
 
 
 class SigningWay(msgspec.Struct, frozen=True):
-    """How an RSA key signs; others have one way."""
+    """The signature options for an RSA key. Other key types have none."""
 
     hash_bits: int = 256
     use_pss: bool = False
 
 
 class Issued(msgspec.Struct, frozen=True):
-    """A certificate in DER, its serial number, and when it ends."""
+    """A certificate in DER, with its serial number and expiry."""
 
     der: bytes
     serial: int
@@ -46,12 +46,12 @@ class Issued(msgspec.Struct, frozen=True):
 
 
 def issued(certificate: Certificate) -> Issued:
-    """A certificate that was read."""
+    """Convert a parsed certificate to an `Issued`."""
     return Issued(certificate.der, certificate.serial_number, int(certificate.not_valid_after_utc.timestamp()))
 
 
 class Signer:
-    """Who signs: a name, a key, and what of the certificate its own extensions repeat. Kept between requests."""
+    """A signing CA: its subject, private key and authority key identifier. Cached between requests."""
 
     def __init__(self, name: DistinguishedName, private: Private, key_id: x509.AuthorityKeyIdentifier) -> None:
         self.name = name
@@ -61,11 +61,11 @@ class Signer:
 
     @cached_property
     def encoded(self) -> tuple[bytes, bytes]:
-        """The name and the extension that names the key."""
+        """Return the DER of the issuer name and of the authorityKeyIdentifier extension."""
         return self.name.public_bytes(), der.extension(self.key_id)
 
     def certificate(self, contents: Contents, serial: int, key: bytes, way: SigningWay) -> Steps[Issued]:
-        """A certificate (RFC 5280, section 4.1) for a key, which is given as SubjectPublicKeyInfo."""
+        """Build and sign a certificate (RFC 5280, section 4.1) for a key given as a SubjectPublicKeyInfo."""
         algorithm, _ = self._way(way)
         issuer, key_id = self.encoded
         own_id = b""
@@ -101,11 +101,11 @@ class Signer:
         return der.element(der.SEQUENCE, body + self._way(way)[0] + der.bits(self.sign(body, way)))
 
     def sign(self, body: bytes, way: SigningWay) -> bytes:
-        """The signature of a certificate's body."""
+        """Sign the encoded body of a certificate, CSR or CRL."""
         return self.private.sign(body, *self._way(way)[1])
 
     def _way(self, way: SigningWay) -> tuple[bytes, tuple[Any, ...]]:
-        """The algorithm in DER, and what the library wants in order to sign so. The first time it signs something."""
+        """Return the DER algorithm identifier and the arguments for `sign`. The first call signs a dummy CSR."""
         found = self._ways.get(way)
         if found is None:
             options = signing_options(self.private, way)
@@ -116,7 +116,7 @@ class Signer:
 
 
 def signing_options(key: Private, way: SigningWay) -> dict[str, Any]:
-    """What the library's builders are to sign with. Raises BadRequest for a hash that there is not."""
+    """Return the signing arguments for the library's builders. Raise BadRequest for an unsupported hash."""
     if isinstance(key, ed25519.Ed25519PrivateKey):
         return {"algorithm": None}
     if isinstance(key, ec.EllipticCurvePrivateKey):
@@ -128,7 +128,7 @@ def signing_options(key: Private, way: SigningWay) -> dict[str, Any]:
 
 
 def _arguments(key: Private, options: dict[str, Any]) -> tuple[Any, ...]:
-    """The same for a key's own `sign`."""
+    """Convert the result of `signing_options` to the arguments of the key's own `sign` method."""
     if isinstance(key, ed25519.Ed25519PrivateKey):
         return ()
     if isinstance(key, ec.EllipticCurvePrivateKey):
@@ -137,10 +137,10 @@ def _arguments(key: Private, options: dict[str, Any]) -> tuple[Any, ...]:
 
 
 def moment(seconds: int) -> datetime:
-    """A time as the library takes it."""
+    """Convert Unix seconds to a UTC datetime for the library."""
     return datetime.fromtimestamp(seconds, UTC)
 
 
 def is_slow(key: object) -> bool:
-    """True for RSA: such keys are made and used in threads."""
+    """Return whether the key is RSA, which is generated and used in a thread."""
     return family(key) == "rsa"

@@ -45,7 +45,7 @@ class DistinguishedName:
 
     @cached_property
     def attributes(self) -> tuple[Attribute, ...]:
-        """All attributes, in their encoded order. Raises DERInvalid."""
+        """Return all attributes in their encoded order. Raises DERInvalid."""
         attributes: list[Attribute] = []
         for rdn in der.split(der.decode(self.encoded, der.SEQUENCE, "a name"), "a name", ATTRIBUTES_MAX):
             if rdn.tag != der.SET:

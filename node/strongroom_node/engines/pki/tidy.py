@@ -1,7 +1,7 @@
-"""Removing what has ended: certificates, revocations and issuers.
+"""Tidy: deletion of expired certificates, revocations, issuers and ACME accounts.
 
-Certificates are read in the order of their ends, so only those that go are read. One record says how far it is: any
-node shows it, and after a failover the next active node goes on.
+Certificates are scanned in order of expiry, so unexpired ones are never read. One record tracks the progress: any node
+can report it, and after a failover the new active node resumes from it.
 """
 
 import asyncio
@@ -30,9 +30,9 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 PAGE_MAX: Final = 100
-"""Certificates of one transaction: 10 ms of work, then other requests have their turn."""
+"""Certificates per transaction: 10 ms of work before other requests can run."""
 REQUEST_SECONDS: Final = 1.0
-"""How long the request itself works; what is left is done once a minute, for as long as the node allows."""
+"""How long the request itself tidies. The periodic task continues once a minute, for `PERIODIC_SECONDS` each time."""
 PERIODIC_SECONDS: Final = 20.0
 
 _DAY: Final = 24 * 3600
@@ -50,7 +50,7 @@ TARGETS: Final = (
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is removed, and how long after its end: seconds. 0 as `revoked_safety_buffer` means `safety_buffer`."""
+    """What to tidy, and how many seconds after expiry. A `revoked_safety_buffer` of 0 means `safety_buffer`."""
 
     acme_account_safety_buffer: int = 30 * _DAY
     issuer_safety_buffer: int = 365 * _DAY
@@ -73,12 +73,12 @@ class Options(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def has_target(self) -> bool:
-        """True if anything is to be removed."""
+        """Return whether any tidy operation is enabled."""
         return any(getattr(self, name) for name in TARGETS)
 
 
 class Automatic(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is tidied by itself, and how often."""
+    """The auto-tidy configuration."""
 
     enabled: bool = False
     interval_duration: int = _DAY // 2
@@ -88,7 +88,7 @@ class Automatic(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Status(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The last tidying: how far it is and what it has removed. `at` is the last key of the index that was looked at."""
+    """The progress and counts of the latest tidy operation. `at` is the last index key that was scanned."""
 
     state: str = "Inactive"
     options: Options = Options()
@@ -98,7 +98,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     certificates: int = 0
     revocations: int = 0
     account: str = ""
-    """The last ACME account that was looked at, when the certificates are done."""
+    """The last ACME account that was scanned. Accounts are scanned after the certificates."""
     accounts: int = 0
     accounts_removed: int = 0
 
@@ -109,20 +109,20 @@ _RUNNING: Final = "Running"
 
 
 def status_of(engine: PKIEngine) -> Status:
-    """The last tidying."""
+    """Return the status of the latest tidy operation."""
     return STATUS.get(engine.view) or Status()
 
 
 def automatic(engine: PKIEngine) -> Automatic:
-    """What is tidied by itself."""
+    """Return the auto-tidy configuration."""
     return AUTOMATIC.get(engine.view) or Automatic()
 
 
-# --- the work
+# --- tidying
 
 
 async def begin(engine: PKIEngine, options: Options) -> None:
-    """Begin anew, if nothing runs."""
+    """Start a tidy operation, unless one is running."""
     with engine.view.transaction() as tx:
         before = STATUS.get(tx)
         if before is None or before.state != _RUNNING:
@@ -131,7 +131,7 @@ async def begin(engine: PKIEngine, options: Options) -> None:
 
 
 async def go_on(engine: PKIEngine, seconds: float) -> None:
-    """Work for some time, or until all is done."""
+    """Continue the running tidy operation for up to `seconds`, or until it finishes."""
     clock = asyncio.get_running_loop().time
     until = clock() + seconds
     while status_of(engine).state == _RUNNING and clock() < until:
@@ -146,7 +146,7 @@ async def go_on(engine: PKIEngine, seconds: float) -> None:
 
 
 def _step(tx: Transaction, status: Status, now: int, life: int, verified: Verified) -> Status:
-    """Remove one page of what has ended. `life` is the longest that certificates last."""
+    """Tidy one page of expired records and return the new status. `life` is the maximum certificate TTL."""
     options = status.options
     buffers = [options.safety_buffer] if options.tidy_cert_store else []
     buffers += [options.revoked_safety_buffer or options.safety_buffer] if options.tidy_revoked_certs else []
@@ -188,7 +188,7 @@ def _step(tx: Transaction, status: Status, now: int, life: int, verified: Verifi
 
 
 def _is_due(options: Options, ends: int, now: int, *, is_revoked: bool) -> bool:
-    """Whether a certificate is removed. A revoked one stays until its entry may leave the revocation list too."""
+    """Return whether to delete a certificate. A revoked one remains until its entry may also leave the CRL."""
     if not is_revoked:
         return options.tidy_cert_store and ends < now - options.safety_buffer
     return options.tidy_revoked_certs and ends < now - (options.revoked_safety_buffer or options.safety_buffer)
@@ -203,7 +203,7 @@ def _find_expired_issuers(store: StorageView | Transaction, options: Options, no
 
 
 async def tend(engine: PKIEngine) -> None:
-    """Go on with what was begun, and begin what is due. Called about once a minute on the active node."""
+    """Start auto-tidy if it is due, and continue a running operation. Runs about once a minute on the active node."""
     status, wanted = status_of(engine), automatic(engine)
     is_due = engine.now() - status.finished >= wanted.interval_duration
     if wanted.enabled and status.state != _RUNNING and is_due:
@@ -211,11 +211,11 @@ async def tend(engine: PKIEngine) -> None:
     await go_on(engine, PERIODIC_SECONDS)
 
 
-# --- what operators ask
+# --- request handlers
 
 
 async def start(engine: PKIEngine, request: Request) -> Response | None:
-    """Remove what has ended. The answer comes after a second at most; the rest is done later."""
+    """Start a tidy operation. The response is sent after about a second; the rest runs in the background."""
     options = _options(Options(), request)
     if not options.has_target:
         return Response(warnings=[f"No targets to tidy; specify one of {', '.join(TARGETS)}."], status=202)
@@ -247,7 +247,7 @@ def _read_seconds(request: Request, record: type[msgspec.Struct]) -> dict[str, A
 
 
 async def cancel(engine: PKIEngine, _request: Request) -> Response | None:
-    """End what runs; what was removed stays so."""
+    """Cancel the running tidy operation. Deleted records are not restored."""
     if status_of(engine).state != _RUNNING:
         return Response(warnings=["Tidy operation cannot be cancelled as none is currently running."])
     with engine.view.transaction() as tx:
@@ -259,12 +259,12 @@ async def cancel(engine: PKIEngine, _request: Request) -> Response | None:
 
 
 async def read_status(engine: PKIEngine, _request: Request) -> Response | None:
-    """How far it is."""
+    """Return the progress of the latest tidy operation."""
     return Response(data=_shown(engine))
 
 
 def _shown(engine: PKIEngine) -> dict[str, Any]:
-    """The status. Nothing has a value until something was tidied."""
+    """Describe the tidy status. Options and counts are null until the first operation."""
     status = status_of(engine)
     data = {
         **_shown_options(status.options),
@@ -306,12 +306,12 @@ def _shown_automatic(wanted: Automatic) -> dict[str, Any]:
 
 
 async def read_automatic(engine: PKIEngine, _request: Request) -> Response | None:
-    """What is tidied by itself."""
+    """Return the auto-tidy configuration."""
     return Response(data=_shown_automatic(automatic(engine)))
 
 
 async def write_automatic(engine: PKIEngine, request: Request) -> Response | None:
-    """Change what is given."""
+    """Update the auto-tidy settings that the request provides."""
     stored = await AUTOMATIC.change(engine, request, _decide)
     warnings = [text for part in (stored, stored.options) for text in warn_of_inert_settings(request, part, _INERT)]
     return Response(data=_shown_automatic(stored), warnings=warnings)

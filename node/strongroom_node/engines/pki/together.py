@@ -1,4 +1,4 @@
-"""Work on certificates, done step by step for all requests that have come equally far."""
+"""Batched certificate work: concurrent requests execute each step in lockstep."""
 
 import asyncio
 from collections.abc import Callable, Generator
@@ -7,24 +7,25 @@ from typing import Any, Final, TypeVar
 T = TypeVar("T")
 
 Steps = Generator[None, None, T]
-"""Work that yields between its steps. It runs outside of its request's task, perhaps in a thread: it uses no store."""
+"""A job that yields between steps. It runs outside the request's task, possibly in a thread, so it uses no store."""
 
 AT_ONCE_MAX: Final = 32
-"""Requests whose work is done before others have their turn: 7 ms with P-256."""
+"""Requests per batch before the event loop runs other work: 7 ms with P-256."""
 
 
 class Together:
-    """A whole certificate needs more code and tables than the processor's caches hold; one step of it does not.
+    """A scheduler that runs the same step of many certificate jobs consecutively, for CPU cache locality.
 
-    Where 32 requests do each step one after the other, a certificate takes a quarter to a third less processor time.
+    The code and tables for a whole certificate exceed the CPU caches, but those for one step fit. With batches of 32
+    requests, a certificate takes a quarter to a third less CPU time.
     """
 
     def __init__(self) -> None:
-        """Nothing waits."""
+        """Start with an empty queue."""
         self._waiting: list[tuple[asyncio.Future[Any], Steps[Any]]] = []
 
     def follow(self, steps: Steps[T]) -> asyncio.Future[T]:
-        """What `steps` return or raise. Each is taken when the other requests have come as far as this one."""
+        """Schedule `steps` in lockstep with other requests, and return a future for the result or exception."""
         loop = asyncio.get_running_loop()
         if not self._waiting:
             loop.call_soon(self._work)
@@ -33,7 +34,7 @@ class Together:
         return done
 
     def run(self, work: Callable[..., T], *args: Any) -> asyncio.Future[T]:
-        """The same for work of one step."""
+        """Schedule a function call as a job with one step."""
         return self.follow(one_step(work, *args))
 
     def _work(self) -> None:
@@ -48,20 +49,20 @@ class Together:
                     next(each[1])
                 except StopIteration as end:
                     each[0].set_result(end.value)
-                except BaseException as error:  # noqa: BLE001  -- for whoever waits; a panic of the library is one too
+                except BaseException as error:  # noqa: BLE001  -- passed to the caller, including library panics
                     each[0].set_exception(error)
                 else:
                     now.append(each)
 
 
 def one_step(work: Callable[..., T], *args: Any) -> Steps[T]:
-    """A call as steps."""
+    """Wrap a function call as a job with one step."""
     yield from ()
     return work(*args)
 
 
 def alone(steps: Steps[T]) -> T:
-    """Take all steps at once, as a thread does."""
+    """Run all steps of a job without interleaving, for use in a thread."""
     while True:
         try:
             next(steps)

@@ -1,1 +1,1 @@
-"""ACME (RFC 8555): web servers get certificates without a person."""
+"""ACME (RFC 8555): automated certificate issuance for web servers."""

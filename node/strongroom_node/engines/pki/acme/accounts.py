@@ -1,4 +1,4 @@
-"""Accounts: who asks for certificates, and the bindings by which an operator lets them in."""
+"""ACME accounts, and the external account bindings (EAB) with which an operator admits them."""
 
 from typing import Any, Final
 
@@ -39,7 +39,7 @@ def _shown(call: Call, account: Account, name: str) -> dict[str, Any]:
 
 
 async def new_account(call: Call) -> Response:
-    """Make an account for a key, or find the one that it has."""
+    """Create an account for a key, or return the key's existing account."""
     owner = owner_key(call.key.thumbprint(), call.directory)
     with call.engine.view.transaction() as tx:
         found = tx.get(owner)
@@ -73,7 +73,7 @@ def _make(tx: Transaction, call: Call, name: str) -> Account:
 
 
 def _contact(data: dict[str, Any]) -> tuple[str, ...]:
-    """Where a person is reached. It is kept and shown, and nothing is ever sent there."""
+    """Validate the contact URLs. They are stored and returned, but never used to send anything."""
     given = data.get("contact") or []
     if not isinstance(given, list) or len(given) > CONTACTS_MAX or not all(isinstance(each, str) for each in given):
         raise Problem("malformed", f"contact is a list of at most {CONTACTS_MAX} URLs")
@@ -84,7 +84,7 @@ def _contact(data: dict[str, Any]) -> tuple[str, ...]:
 
 
 def _use_binding(tx: Transaction, call: Call, document: Any) -> str:
-    """Use up the binding that a new account brings; its id, or "" if none is needed."""
+    """Verify and consume a new account's EAB. Return its ID, or "" if none was sent and none is required."""
     if document is None:
         if call.config.eab_policy != "not-required":
             raise Problem("externalAccountRequired", "this server requires an external account binding")
@@ -99,7 +99,7 @@ def _use_binding(tx: Transaction, call: Call, document: Any) -> str:
 
 
 def _change(tx: Transaction, call: Call, **changes: Any) -> Account:
-    """Change the caller's account, unless somebody else did since the request was checked. Raises Problem."""
+    """Update the caller's account. Raise Problem if it has changed since the request was authenticated."""
     if call.account is None or ACCOUNTS.get(tx, call.account_id) != call.account:
         raise Problem("malformed", "the account has changed meanwhile")
     account = msgspec.structs.replace(call.account, **changes)
@@ -108,7 +108,7 @@ def _change(tx: Transaction, call: Call, **changes: Any) -> Account:
 
 
 async def change_account(call: Call) -> Response:
-    """Show an account, or change its contact, or end it for ever."""
+    """Return an account, update its contacts, or permanently deactivate it."""
     if call.account is None or call.request.fields["kid"] != call.account_id:
         raise Problem("unauthorized", "this is another account")
     changes: dict[str, Any] = {"contact": _contact(call.data)} if "contact" in call.data else {}
@@ -125,7 +125,7 @@ async def change_account(call: Call) -> Response:
 
 
 async def change_key(call: Call) -> Response:
-    """Give an account another key (RFC 8555, section 7.3.5): the inner request is signed by the new one."""
+    """Roll over an account's key (RFC 8555, section 7.3.5). The new key signs the inner JWS."""
     inner = read_signed(call.data)
     key, data = read_key(inner.header.get("jwk")), inner.data()
     check_signature(inner, key)
@@ -146,14 +146,14 @@ async def change_key(call: Call) -> Response:
     return answer(call, _shown(call, account, ""))
 
 
-# --- bindings, by operators
+# --- external account bindings, managed by operators
 
 
 async def new_binding(engine: PKIEngine, request: Request) -> Response | None:
-    """Make a binding: an operator hands its id and its key to whoever may have an account."""
+    """Create an EAB, whose ID and key the operator gives to a client that may register an account."""
     directory = directory_of(request)
     url = f"{base_of(engine, directory)}/directory"
-    # Letters, so that its base64 never begins with `-`: clients would take it for an option of theirs.
+    # Alphanumeric, so that its base64url never starts with `-`, which clients would parse as an option.
     secret = random_base62(SECRET_CHARACTERS).encode()
     binding = Binding(secret=secret, directory=directory, created=engine.now())
     name = random_base62(ID_CHARACTERS)
@@ -173,7 +173,7 @@ async def new_binding(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def list_bindings(engine: PKIEngine, request: Request) -> Response | None:
-    """Bindings that nobody has used yet."""
+    """List the EABs that have not been used."""
     names = BINDINGS.names(engine.view, *request.page)
     found = {name: binding for name in names if (binding := BINDINGS.get(engine.view, name)) is not None}
     return listing(

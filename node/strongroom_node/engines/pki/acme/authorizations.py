@@ -1,4 +1,4 @@
-"""Authorizations: an account shows that a name is its own."""
+"""ACME authorizations, with which an account proves control of an identifier."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ from strongroom_node.sdk.response import Response
 
 
 def kinds_of(authorization: Authorization) -> tuple[str, ...]:
-    """The ways in which a name can be proved: a wildcard only in DNS, an address only without."""
+    """Return the challenge types on offer: only dns-01 for a wildcard, and only http-01 for an IP address."""
     if authorization.is_wildcard:
         return ("dns-01",)
     return ("http-01",) if authorization.identifier.type == "ip" else ("http-01", "dns-01", "tls-alpn-01")
@@ -45,7 +45,7 @@ def _challenge(call: Call, name: str, authorization: Authorization, kind: str) -
 
 
 async def read_authorization(call: Call) -> Response:
-    """How far an authorization is; or give it up."""
+    """Return an authorization, or deactivate it if the payload requests that."""
     name, found = _find(call)
     if call.data.get("status") == "deactivated" and found.status in {"pending", "valid"}:
         found = await _put(call, name, found, status="deactivated")
@@ -73,9 +73,9 @@ async def _put(call: Call, name: str, before: Authorization, **changes: Any) -> 
 
 
 async def answer_challenge(call: Call) -> Response:
-    """The client is ready: look for its proof. The answer comes with the result.
+    """Validate a challenge that the client reports as ready, and respond with the result.
 
-    If the node stops before that, the challenge is still pending, and the client's next request tries again.
+    If the node stops first, the challenge stays pending, and the client's next request retries the validation.
     """
     (name, found), kind = _find(call), call.request.fields["challenge_type"]
     if kind not in kinds_of(found):

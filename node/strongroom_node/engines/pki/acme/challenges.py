@@ -1,4 +1,4 @@
-"""Whether a name belongs to who asks for it: http-01, dns-01 (RFC 8555, section 8) and tls-alpn-01 (RFC 8737)."""
+"""Challenge validation: http-01 and dns-01 (RFC 8555, section 8), and tls-alpn-01 (RFC 8737)."""
 
 import asyncio
 import hashlib
@@ -24,7 +24,7 @@ from strongroom_node.sdk.loading import load
 
 TRIES: Final = 2
 PAUSE_SECONDS: Final = 5.0
-"""Between tries: a web server may need a moment for a new file, and a name server for a new record."""
+"""Delay between attempts: a web server may need time to serve a new file, and a name server a new record."""
 TRY_SECONDS_MAX: Final = 5.0
 REDIRECTS_MAX: Final = 5
 ADDRESSES_MAX: Final = 32
@@ -33,7 +33,7 @@ BODY_BYTES_MAX: Final = 512
 _HEAD_BYTES_MAX: Final = 16 << 10
 VALIDATIONS_MAX: Final = 64
 VALIDATIONS_OF_ADDRESS_MAX: Final = 4
-"""Validations at once, in all and of one client's address: a stranger's name may hang."""
+"""Concurrent validations, in total and per client address. A host that an untrusted client names may hang."""
 
 HTTP_PORT: Final = 80
 TLS_PORT: Final = 443
@@ -44,14 +44,14 @@ _running: Final[Counter[str]] = Counter()
 
 
 class Proof(NamedTuple):
-    """What is looked for: the token of the challenge, and the token with the account's thumbprint."""
+    """The token of a challenge and its key authorization: the token plus the account key's thumbprint."""
 
     token: str
     authorization: str
 
 
 async def validate(kind: str, identifier: Identifier, proof: Proof, config: Config, client: str) -> None:
-    """Look for the proof, twice if need be. Raises Problem, which says what failed and never what was read."""
+    """Validate a challenge, retrying once. Raise a Problem that names the failure but never the content received."""
     if _running.total() >= VALIDATIONS_MAX or _running[client] >= VALIDATIONS_OF_ADDRESS_MAX:
         raise Problem("rateLimited", "too many validations are under way; try again later")
     _running[client] += 1
@@ -82,11 +82,11 @@ def _reason(error: Exception, name: str) -> Problem:
     return Problem("connection", f"cannot connect to {name}")
 
 
-# --- finding and connecting
+# --- name resolution and connections
 
 
 async def addresses_of(name: str, config: Config) -> list[str]:
-    """The addresses of a name that validation may connect to. Raises Problem if there is none."""
+    """Return the IP addresses of a name that validation may connect to. Raise Problem if there are none."""
     if read_address(name) is not None:
         found: Sequence[str] = [name]
     elif config.dns_resolver:
@@ -107,29 +107,29 @@ async def addresses_of(name: str, config: Config) -> list[str]:
 
 
 async def _ask_system(name: str) -> list[str]:
-    """Addresses by the system's resolver.
+    """Resolve a name with the system resolver.
 
-    Its search list counts only for names that do not exist by themselves. In Kubernetes it comes first, and finds
-    `shop.dev` in the namespace `dev`, whose owner could have a certificate for somebody's domain.
+    The search list applies only if the absolute name does not exist. Kubernetes would otherwise try it first and
+    resolve `shop.dev` in the namespace `dev`, whose owner could then get a certificate for another party's domain.
     """
     loop = asyncio.get_running_loop()
     for asked in (f"{name}.", name) if "." in name.rstrip(".") else (name,):
         try:
             entries = await loop.getaddrinfo(asked, None, type=socket.SOCK_STREAM)
-        except UnicodeError:  # it can be no name
+        except UnicodeError:  # not a valid name
             continue
         except OSError as error:
             if error.errno != socket.EAI_NONAME:
-                break  # it exists without an address, or nobody knows
+                break  # the name has no address, or the lookup failed
             continue
         return [str(entry[4][0]) for entry in entries]
     return []
 
 
 async def _ask_resolver(name: str, kind: str, config: Config) -> list[str]:
-    """Records of a name, as texts. Raises Problem if there is no answer."""
+    """Query DNS records of one type and return them as strings. Raise Problem if the query fails."""
     await load("dns.asyncresolver")
-    import dns.asyncresolver  # noqa: PLC0415  -- loaded by now, and only by who validates names
+    import dns.asyncresolver  # noqa: PLC0415  -- preloaded above; needed only for validation
     import dns.exception  # noqa: PLC0415
 
     try:
@@ -140,7 +140,7 @@ async def _ask_resolver(name: str, kind: str, config: Config) -> list[str]:
         found = await resolver.resolve(f"{name}.", kind, raise_on_no_answer=False, lifetime=TRY_SECONDS_MAX)
     except dns.resolver.NXDOMAIN:
         return []
-    except (dns.exception.DNSException, ValueError):  # the latter for settings that are none
+    except (dns.exception.DNSException, ValueError):  # ValueError: invalid resolver settings
         raise Problem("dns", f"the name server did not answer for {name}") from None
     if kind == "TXT":
         return [b"".join(record.strings).decode(errors="replace") for record in found]
@@ -151,7 +151,7 @@ async def _ask_resolver(name: str, kind: str, config: Config) -> list[str]:
 async def _connected(
     name: str, port: int, config: Config, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-    """A connection to a checked address. The name is not looked up again, so it cannot lead elsewhere by then."""
+    """Connect to a checked IP address. The name is not resolved again, which prevents DNS rebinding."""
     address = (await addresses_of(name, config))[0]
     server_name = name if tls is not None else None
     reader, writer = await asyncio.open_connection(
@@ -162,7 +162,7 @@ async def _connected(
 
 
 def _unverified(protocols: Sequence[str] = ()) -> ssl.SSLContext:
-    """TLS without a look at the certificate: who asks for one has none that counts."""
+    """Create a TLS context without certificate verification: the applicant has no trusted certificate yet."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -171,11 +171,11 @@ def _unverified(protocols: Sequence[str] = ()) -> ssl.SSLContext:
     return context
 
 
-# --- the three ways
+# --- challenge types
 
 
 class _Answer:
-    """An HTTP answer, as far as it matters."""
+    """The parts of an HTTP response that validation needs."""
 
     def __init__(self) -> None:
         self.location = ""
@@ -194,7 +194,7 @@ class _Answer:
 
 
 async def _http(name: str, proof: Proof, config: Config) -> None:
-    """A file of the web server has the proof."""
+    """Check that the web server returns the key authorization at the challenge URL."""
     url = f"http://{f'[{name}]' if ':' in name else name}/.well-known/acme-challenge/{proof.token}"
     for _ in range(REDIRECTS_MAX + 1):
         status, answer = await _fetch(url, config)
@@ -210,7 +210,7 @@ async def _http(name: str, proof: Proof, config: Config) -> None:
 
 
 async def _fetch(url: str, config: Config) -> tuple[int, _Answer]:
-    """One file by HTTP or HTTPS, from the usual port only."""
+    """Fetch a URL over HTTP or HTTPS, on the scheme's default port only."""
     try:
         parts = urlsplit(url)
         usual = {"http": HTTP_PORT, "https": TLS_PORT}[parts.scheme]
@@ -241,14 +241,14 @@ async def _fetch(url: str, config: Config) -> tuple[int, _Answer]:
 
 
 async def _dns(name: str, proof: Proof, config: Config) -> None:
-    """A TXT record has the hash of the proof."""
+    """Check that a TXT record holds the digest of the key authorization."""
     wanted = encode_base64url(hashlib.sha256(proof.authorization.encode()).digest())
     if wanted not in await _ask_resolver(f"_acme-challenge.{name}", "TXT", config):
         raise Problem("incorrectResponse", f"_acme-challenge.{name} has no TXT record with the challenge's text")
 
 
 async def _tls(name: str, proof: Proof, config: Config) -> None:
-    """A certificate that is shown for this protocol only has the hash of the proof."""
+    """Check that the certificate served for ALPN `acme-tls/1` holds the digest of the key authorization."""
     async with _connected(name, TLS_PORT, config, _unverified([_ALPN])) as (_, writer):
         session = writer.get_extra_info("ssl_object")
         shown, protocol = session.getpeercert(binary_form=True), session.selected_alpn_protocol()

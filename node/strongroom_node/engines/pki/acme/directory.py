@@ -1,4 +1,4 @@
-"""The settings of ACME, its directories, and every path of it."""
+"""The ACME configuration, the directory resources and all ACME routes."""
 
 import re
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ from strongroom_node.sdk.response import Answer, Response
 from strongroom_storage.crypto.entropy import random_bytes
 
 HEADERS: Final = ("Link", "Location", "Replay-Nonce")
-"""What the mount has to be tuned to send: clients do not work without."""
+"""Response headers that clients require. The mount must be tuned to allow them."""
 
 _OPEN: Final = (
     "Whoever reaches this mount can have an account, and certificates for the names that point to a machine of theirs. "
@@ -31,7 +31,7 @@ _RESOLVER: Final = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}")
 
 
 async def read_directory(engine: PKIEngine, request: Request) -> Response | None:
-    """Where everything is."""
+    """Return the directory object, which lists the URLs of the ACME resources."""
     base = base_of(engine, directory_of(request))
     names = {
         "newNonce": "new-nonce",
@@ -48,12 +48,12 @@ async def read_directory(engine: PKIEngine, request: Request) -> Response | None
 
 
 async def read_nonce(engine: PKIEngine, request: Request) -> Response | None:
-    """A nonce, by GET."""
+    """Return a new nonce for a GET request."""
     return _nonce(engine, request, 204)
 
 
 async def head_nonce(engine: PKIEngine, request: Request) -> Response | None:
-    """A nonce, by HEAD."""
+    """Return a new nonce for a HEAD request."""
     return _nonce(engine, request, 200)
 
 
@@ -75,12 +75,12 @@ def _shown(config: Config) -> dict[str, Any]:
 
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
-    """The settings."""
+    """Return the ACME configuration."""
     return Response(data=_shown(config_of(engine)))
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
-    """Change what is given."""
+    """Update the ACME settings that the request provides."""
 
     def decide(before: Config | None, asked: Request) -> Config:
         before = before or Config()
@@ -104,7 +104,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _checked(engine: PKIEngine, config: Config) -> Config:
-    """The same settings, if they can work. Raises BadRequest."""
+    """Validate the ACME configuration and return it normalized. Raises BadRequest."""
     if config.eab_policy not in EAB_POLICIES:
         valid = ", ".join(f"'{policy}'" for policy in EAB_POLICIES)
         raise BadRequest(f"invalid eab policy name provided, valid values are {valid}")

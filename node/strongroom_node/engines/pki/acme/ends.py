@@ -1,4 +1,4 @@
-"""How a certificate ends: revoked by its owner, or renewed in time (RFC 9773)."""
+"""ACME certificate revocation, and renewal information (ARI, RFC 9773)."""
 
 from typing import Any, Final
 
@@ -22,11 +22,11 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Answer, Response
 
 REASONS: Final = frozenset({0, 1, 3, 4, 5})
-"""What an owner can know (RFC 5280, section 5.3.1): not that an authority was compromised."""
+"""The reason codes that a subscriber may give (RFC 5280, section 5.3.1). CA compromise is not one of them."""
 
 
 async def revoke(call: Call) -> Response:
-    """Revoke a certificate for the account that got it, or for whoever has its key."""
+    """Revoke a certificate for the account that ordered it, or for the holder of its private key."""
     reason = call.data.get("reason", 0)
     if not isinstance(reason, int) or isinstance(reason, bool) or reason not in REASONS:
         raise Problem("badRevocationReason", f"reason must be one of {sorted(REASONS)}")
@@ -57,7 +57,7 @@ def _is_owner(call: Call, certificate: Certificate) -> bool:
 
 
 async def renewal_info(engine: PKIEngine, request: Request) -> Response:
-    """When to renew: in the last third of a certificate's life; at once if it is revoked."""
+    """Suggest a renewal window: in the last third of the validity period, or immediately if revoked."""
     base_of(engine, directory_of(request))
     key_id, _, serial = request.fields["certificate"].partition(".")
     try:

@@ -1,4 +1,4 @@
-"""Nonces that any node makes and any node checks: a time, random bytes, and a MAC with a key of the mount. Pure."""
+"""Nonces that any node can issue and verify: a timestamp, random bytes and a MAC under the mount's key. Pure."""
 
 import hmac
 from typing import Final
@@ -7,7 +7,7 @@ from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode
 from strongroom_storage.crypto.entropy import random_bytes
 
 SECONDS_MAX: Final = 3600
-"""How long one is good, and how long a used one is remembered."""
+"""How long a nonce is valid. A used nonce is remembered for twice as long, to allow for clock skew."""
 
 _TIME_BYTES: Final = 5
 _RANDOM_BYTES: Final = 12
@@ -16,13 +16,13 @@ _BODY_BYTES: Final = _TIME_BYTES + _RANDOM_BYTES
 
 
 def make_nonce(key: bytes, now: int) -> str:
-    """A new one."""
+    """Generate a nonce."""
     body = now.to_bytes(_TIME_BYTES) + random_bytes(_RANDOM_BYTES)
     return encode_base64url(body + _mac(key, body))
 
 
 def made_at(key: bytes, nonce: str, now: int) -> int | None:
-    """When a nonce was made, or None if it is not ours or too old."""
+    """Return when a nonce was issued, or None if it is invalid or expired."""
     try:
         raw = decode_base64url(nonce)
     except Base64Invalid:
@@ -30,7 +30,7 @@ def made_at(key: bytes, nonce: str, now: int) -> int | None:
     body, mac = raw[:_BODY_BYTES], raw[_BODY_BYTES:]
     if len(raw) != _BODY_BYTES + _MAC_BYTES or not hmac.compare_digest(mac, _mac(key, body)):
         return None
-    if encode_base64url(raw) != nonce:  # with line breaks it would be another one that was never used
+    if encode_base64url(raw) != nonce:  # a non-canonical encoding would bypass replay detection
         return None
     made = int.from_bytes(body[:_TIME_BYTES])
     return made if now - SECONDS_MAX <= made <= now + SECONDS_MAX else None

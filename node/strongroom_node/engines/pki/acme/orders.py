@@ -1,4 +1,4 @@
-"""Orders: from names to a certificate."""
+"""ACME orders, from the requested identifiers to the issued certificate."""
 
 from typing import Any, Final
 
@@ -42,17 +42,17 @@ from strongroom_storage.crypto.entropy import random_base62, random_bytes
 
 IDENTIFIERS_MAX: Final = 100
 OPEN_ORDERS_MAX: Final = 300
-"""Of one account."""
+"""Maximum open orders per account."""
 ORDER_SECONDS: Final = 24 * 3600
 KEPT_SECONDS: Final = 7 * 24 * 3600
-"""How long an order is shown after its certificate was issued."""
+"""How long a finalized order is retained beyond its expiry."""
 ID_CHARACTERS: Final = 20
 REQUESTER: Final = "acme:"
-"""Before the account's id, where a certificate says who asked for it."""
+"""Prefix of the account ID in the `requester` field of a stored certificate."""
 
 
 async def new_order(call: Call) -> Response:
-    """Begin an order. Names that the role does not allow are refused now, before anybody proves anything."""
+    """Create an order. Identifiers that the role does not allow are rejected now, before any validation."""
     identifiers = _identifiers(call.data)
     wish = [str(call.data.get(name) or "") for name in ("notBefore", "notAfter")]
     await _decide(call, identifiers, Wish(0, *wish), Asked())
@@ -121,7 +121,7 @@ async def _decide(
     limits = call.engine.limits(call.engine.issuer(call.engine.find_issuer(issuer)))
     role = _bound_validity(role, wish, limits.ttl_default, call)
     if limits.behavior == "err":
-        limits = msgspec.structs.replace(limits, behavior="truncate")  # these clients cannot ask for less time
+        limits = msgspec.structs.replace(limits, behavior="truncate")  # ACME clients cannot request a shorter TTL
     found = await evaluate_role(call.engine, role, asked, "", limits, call.engine.now())
     if not isinstance(found, Allowed):
         raise Problem(problem, f"{found[0].text} ({found[0].rule})")
@@ -144,7 +144,7 @@ def _bound_validity(role: Role, wish: Wish, default_ttl: int, call: Call) -> Rol
 
 
 def _first(moment: str, other: int) -> str:
-    """The earlier of two moments, the first one as a role has it."""
+    """Return the earlier of a role's RFC 3339 timestamp and a Unix time, in RFC 3339."""
     return shown_moment(min(read_moment(moment, "not_after"), other))
 
 
@@ -183,23 +183,23 @@ def _find(call: Call) -> tuple[str, Order]:
 
 
 async def read_order(call: Call) -> Response:
-    """How far an order is."""
+    """Return an order with its current status."""
     return answer(call, _shown(call, *_find(call)))
 
 
 async def list_orders(call: Call) -> Response:
-    """The account's orders."""
+    """List the URLs of the account's orders."""
     names = call.engine.view.list_page(f"{ORDERS.folder}{call.account_id}/", limit=OPEN_ORDERS_MAX)
     return answer(call, {"orders": [f"{call.base}/order/{name}" for name in names]})
 
 
 async def finalize(call: Call) -> Response:
-    """Issue the certificate of an order whose names are all proved."""
+    """Issue the certificate for an order whose authorizations are all valid."""
     name, order = _find(call)
     if compute_status(call.engine, order) != "ready":
         raise Problem("orderNotReady", f"the order is {compute_status(call.engine, order)}, not ready")
     wish = Wish(0, order.not_before, order.not_after)
-    # The role may have changed since the order was created. Any later refusal is due to the CSR.
+    # The role may have changed since the order was created. Any later rejection is due to the CSR.
     await _decide(call, order.identifiers, wish, Asked())
     csr = await _read_csr(call, order)
     asked = Asked(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
@@ -230,7 +230,7 @@ async def finalize(call: Call) -> Response:
 
 
 async def _read_csr(call: Call, order: Order) -> CSR:
-    """The CSR, which must have the names of the order and no others. Raises Problem."""
+    """Parse the CSR, which must contain exactly the order's identifiers. Raises Problem."""
     try:
         text = pem("CERTIFICATE REQUEST", decode_base64url(str(call.data.get("csr", ""))))
     except Base64Invalid:
@@ -254,7 +254,7 @@ def _account_key(call: Call) -> Any:
 
 
 async def read_certificate(call: Call) -> Response:
-    """The certificate with its chain, in PEM. A root stands in it too: certbot refuses a certificate that is alone."""
+    """Return the certificate and its chain in PEM. The root is included, because certbot rejects an empty chain."""
     _, order = _find(call)
     packed = call.engine.view.get(CERTIFICATES + order.serial) if order.serial else None
     if packed is None:

@@ -1,4 +1,4 @@
-"""What clients of ACME are answered when something is wrong (RFC 8555, section 6.7)."""
+"""ACME error responses, as problem documents (RFC 8555, section 6.7)."""
 
 from typing import Any, Final
 
@@ -30,7 +30,7 @@ STATUS: Final = {
 
 
 class Problem(Exception):
-    """A refusal with a kind that clients compare, and a sentence for whoever reads their log."""
+    """An ACME error, with a type that clients match and a human-readable detail."""
 
     def __init__(self, kind: str, detail: str) -> None:
         super().__init__(detail)
@@ -39,10 +39,10 @@ class Problem(Exception):
 
     @property
     def status(self) -> int:
-        """The status of an answer that says this."""
+        """Return the HTTP status for this problem."""
         return STATUS[self.kind]
 
     def document(self) -> dict[str, Any]:
-        """As it stands in answers, and in the objects of challenges that failed."""
+        """Return the problem document, for an error response or for a failed challenge object."""
         kind = "malformed" if self.kind == "notFound" else self.kind
         return {"type": _PREFIX + kind, "detail": self.detail, "status": self.status}

@@ -1,4 +1,4 @@
-"""What ACME stores below `acme/`: accounts, orders, authorizations, bindings and used nonces."""
+"""The ACME records below `acme/`: accounts, orders, authorizations, external account bindings and used nonces."""
 
 from typing import Final
 
@@ -10,17 +10,17 @@ from strongroom_storage.transaction import Transaction
 
 FOLDER: Final = "acme/"
 DUE: Final = "acme/due/"
-"""`acme/due/<seconds, 10 hexadecimal digits>/<path below acme/>`: what is removed by time, in its order."""
+"""Index of scheduled deletions, ordered by time: `acme/due/<seconds, 10 hexadecimal digits>/<path below acme/>`."""
 OWNERS: Final = "acme/owner/"
-"""`acme/owner/<thumbprint>/<directory>`: the account of a key. Slashes of the directory are written as `:`."""
+"""Index of accounts by key: `acme/owner/<thumbprint>/<directory>`. Slashes in the directory become `:`."""
 OPEN: Final = "acme/open/"
 """`acme/open/<account>/<order>`: orders that have no certificate yet."""
 UNUSED_SECONDS: Final = 30 * 24 * 3600
-"""How long an account is kept that has no binding and never got a certificate: anybody may make one."""
+"""Retention of an account without an EAB that never obtained a certificate. Any client can create one."""
 DUE_MAX: Final = 1000
-"""Records that one transaction removes."""
+"""Records deleted per transaction."""
 ACCOUNTS_MAX: Final = 200
-"""Accounts that one transaction looks at."""
+"""Accounts scanned per transaction."""
 
 MAX_TTL_DEFAULT_SECONDS: Final = 90 * 24 * 3600
 """As in Vault."""
@@ -45,12 +45,12 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def effective_max_ttl(self) -> int:
-        """The longest validity of a certificate, in seconds."""
+        """Return the maximum validity of a certificate, in seconds."""
         return self.max_ttl or MAX_TTL_DEFAULT_SECONDS
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Who asks: a key, at one directory. `key` is its JWK."""
+    """An ACME account: a key registered at one directory. `key` is its JWK."""
 
     key: dict[str, str]
     thumbprint: str
@@ -60,32 +60,32 @@ class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     contact: tuple[str, ...] = ()
     binding: str = ""
     until: int = 0
-    """The end of its last certificate; 0 if there was none, or it is from a version that did not write this."""
+    """The latest expiry of its certificates; 0 if it has none, or if an earlier release wrote the record."""
     revoked: int = 0
     """When an operator revoked the account; 0 if it is not revoked."""
 
 
 class Binding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A secret with which an account shows that an operator knows who it is; good once, at one directory."""
+    """An external account binding (EAB): a single-use secret, valid at one directory, that an operator issued."""
 
     secret: bytes
     directory: str
     created: int
 
     def __repr__(self) -> str:
-        """Without the secret."""
+        """Omit the secret."""
         return f"<Binding {self.directory}>"
 
 
 class Identifier(msgspec.Struct, frozen=True):
-    """A host name or an address: `dns` or `ip`, and its value."""
+    """An ACME identifier: the type, `dns` or `ip`, and the host name or IP address."""
 
     type: str
     value: str
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A wish for a certificate. `serial` is that of the certificate, once there is one."""
+    """An ACME order. `serial` is the serial number of its certificate, once that is issued."""
 
     identifiers: tuple[Identifier, ...]
     authorizations: tuple[str, ...]
@@ -98,7 +98,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Authorization(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Whether an account has shown that a name is its own. `error` is the problem of the challenge that failed."""
+    """An account's authorization for an identifier. `error` is the problem document of a failed challenge."""
 
     account: str
     identifier: Identifier
@@ -116,11 +116,11 @@ ACCOUNTS: Final = Records("acme/account/", Account)
 BINDINGS: Final = Records("acme/binding/", Binding)
 AUTHORIZATIONS: Final = Records("acme/authorization/", Authorization)
 ORDERS: Final = Records("acme/order/", Order)
-"""By `<account>/<order>`."""
+"""Keyed by `<account>/<order>`."""
 
 
 def config_of(engine: PKIEngine) -> Config:
-    """The settings."""
+    """Return the ACME configuration."""
     return CONFIG.get(engine.view) or Config()
 
 
@@ -131,30 +131,31 @@ def note_open(tx: Transaction, order: str, expires: int) -> None:
 
 
 def note_done(tx: Transaction, order: str, expires: int) -> None:
-    """Take back such a note."""
+    """Stop counting an order as open, undoing `note_open`."""
     tx.delete(OPEN + order)
     keep(tx, f"open/{order}", expires)
 
 
 def owner_key(thumbprint: str, directory: str) -> str:
-    """Where the account of a key at a directory is noted."""
+    """Return the index key that maps a key thumbprint at a directory to its account."""
     return f"{OWNERS}{thumbprint}/{directory.replace('/', ':')}"
 
 
 def remember_until(tx: Transaction, path: str, expires: int) -> None:
-    """Note when a record may go; `path` is below `acme/`."""
+    """Schedule a record for deletion at `expires`. `path` is relative to `acme/`."""
     tx.put(f"{DUE}{expires:010x}/{path}", b"")
 
 
 def keep(tx: Transaction, path: str, expires: int) -> None:
-    """Take back such a note."""
+    """Cancel a deletion that `remember_until` scheduled."""
     tx.delete(f"{DUE}{expires:010x}/{path}")
 
 
 def remove_ended(tx: Transaction, after: str, now: int, buffer: int, life: int) -> tuple[list[str], int]:
-    """Remove accounts whose last certificate ended `buffer` seconds ago: the names looked at, and how many went.
+    """Delete one page of accounts whose last certificate expired more than `buffer` seconds ago.
 
-    Where it is not known when that was, it could be as late as `life` from now, the longest that certificates last.
+    Returns the account IDs scanned and the number deleted. An unknown expiry is set to `life` seconds from now, the
+    maximum certificate TTL.
     """
     names, removed = tx.walk(ACCOUNTS.folder.rstrip("/"), after, ACCOUNTS_MAX), 0
     for name in names:
@@ -171,7 +172,7 @@ def remove_ended(tx: Transaction, after: str, now: int, buffer: int, life: int) 
 
 
 async def remove_due(engine: PKIEngine) -> None:
-    """Remove orders, authorizations and nonces that are over, and accounts that came to nothing."""
+    """Delete expired orders, authorizations and nonces, and unused accounts."""
     last, is_more = f"{engine.now():010x}", True
     while is_more:
         with engine.view.transaction() as tx:

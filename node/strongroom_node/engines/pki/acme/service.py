@@ -1,4 +1,4 @@
-"""One request of ACME: where it came in, who signed it, and its answer. All paths go through here."""
+"""Common handling of ACME requests: directory lookup, JWS authentication and responses."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -21,14 +21,14 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 SECRET: Final = "acme/secret"
-"""The key of the mount's nonces."""
+"""Storage key of the MAC key for the mount's nonces."""
 
 VERBATIM: Final = "sign-verbatim"
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A request whose sender is known. `directory` is the path of its directory below the mount, `base` its URL."""
+    """An authenticated ACME request. `directory` is its directory's path within the mount, and `base` is its URL."""
 
     engine: PKIEngine
     request: Request
@@ -46,13 +46,13 @@ Work = Callable[[Call], Awaitable[Response]]
 
 
 def directory_of(request: Request) -> str:
-    """The path of the directory that a request belongs to: all up to `acme`, which may be a role's name too."""
+    """Return the path of the request's directory, up to the `acme` segment. A role may also be named `acme`."""
     parts = request.relative.split("/")
     return "/".join(parts[: 2 * parts[::2].index("acme") + 1])
 
 
 def base_of(engine: PKIEngine, directory: str) -> str:
-    """The URL of a directory, from outside. Raises NotFound while ACME is off."""
+    """Return the external URL of a directory. Raise NotFound if ACME is disabled."""
     path = engine.cluster().path
     if not config_of(engine).enabled or not path:
         raise NotFound("ACME is disabled on this mount")
@@ -60,9 +60,9 @@ def base_of(engine: PKIEngine, directory: str) -> str:
 
 
 def role_of(request: Request, engine: PKIEngine, config: Config) -> tuple[str, Role, str]:
-    """What the directory issues: the role's name, its rules, and the issuer that is meant. Raises Problem.
+    """Return the role name, the effective role and the issuer reference of the request's directory. Raises Problem.
 
-    What a certificate is for, a role says only if the operator allows that; otherwise it is for servers.
+    The role's extended key usages apply only with `allow_role_ext_key_usage`; otherwise the usage is serverAuth.
     """
     policy = config.default_directory_policy
     name = request.fields.get("role", policy.removeprefix("role:") if policy.startswith("role:") else "")
@@ -88,7 +88,7 @@ _ANY: Final = Role(allow_any_name=True, key_type="any", key_bits=0)
 
 
 def signed(work: Work, *, with_key: bool = False) -> Handler:
-    """A handler for signed requests; `with_key` for those that bring their key instead of naming an account."""
+    """Wrap a handler with JWS authentication. Set `with_key` if requests carry a `jwk` instead of a `kid`."""
 
     async def answer(engine: PKIEngine, request: Request) -> Response:
         base_of(engine, "")
@@ -103,24 +103,24 @@ def signed(work: Work, *, with_key: bool = False) -> Handler:
 
 
 def refusal(engine: PKIEngine, problem: Problem) -> Response:
-    """The answer that tells of a problem. It brings a new nonce too, so that clients can try again at once."""
+    """Build the error response for a problem. It includes a new nonce, so that the client can retry immediately."""
     body = msgspec.json.encode(problem.document())
     return Response(raw=Answer(problem.status, body, TYPE), headers={"Replay-Nonce": new_nonce(engine)})
 
 
 def answer(call: Call, document: dict[str, Any], status: int = 200, location: str = "") -> Response:
-    """An object of ACME."""
+    """Build a JSON response for an ACME object."""
     return Response(raw=Answer(status, msgspec.json.encode(document)), headers=headers(call, location))
 
 
 def headers(call: Call, location: str = "") -> dict[str, str]:
-    """What every answer says beside its body. The mount has to be tuned to send it."""
+    """Return the headers of a successful ACME response. The mount must be tuned to allow them."""
     found = {"Replay-Nonce": new_nonce(call.engine), "Link": f'<{call.base}/directory>;rel="index"'}
     return {**found, "Location": location} if location else found
 
 
 def new_nonce(engine: PKIEngine) -> str:
-    """A nonce for a client's next request."""
+    """Generate a nonce for the client's next request."""
     return make_nonce(engine.view.get(SECRET) or b"", engine.now())
 
 

@@ -1,4 +1,4 @@
-"""Signed requests (RFC 8555, section 6.2): read and verified. Pure."""
+"""Parsing and verification of JWS-signed requests (RFC 8555, section 6.2). Pure."""
 
 import hmac
 from typing import Any, Final, NamedTuple
@@ -13,9 +13,9 @@ from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url
 
 ALGORITHMS: Final = ("ES256", "ES384", "ES512", "EdDSA", "RS256", "PS256")
 KEY_BYTES_MAX: Final = 4096
-"""Of an account's key as JSON; RSA-8192 has 1.4 KiB."""
+"""Maximum size of an account's JWK. An RSA-8192 key is 1.4 KiB."""
 _RSA_MODULUS_CHARACTERS: Final = range(342, 1367)
-"""2048 to 8192 bits in base64url: others are weak, or dear to check."""
+"""2048 to 8192 bits in base64url. Smaller keys are weak, and larger ones are expensive to verify."""
 RSA_EXPONENT_BITS_MAX: Final = 32
 """Verification time grows with the exponent. Real keys use 65537."""
 
@@ -23,7 +23,7 @@ _REGISTRY: Final = JWSRegistry(algorithms=[*ALGORITHMS, "HS256"])
 
 
 class Signed(NamedTuple):
-    """A request whose parts can be read, and whose signature nobody has checked yet."""
+    """A parsed JWS whose signature has not been verified yet."""
 
     header: dict[str, Any]
     payload: bytes
@@ -31,12 +31,12 @@ class Signed(NamedTuple):
     signed: bytes
 
     def data(self) -> dict[str, Any]:
-        """The payload as an object; empty if there is none. Raises Problem."""
+        """Return the payload as a JSON object, which is empty if there is no payload. Raises Problem."""
         return _object(self.payload, "payload") if self.payload else {}
 
 
 def read_signed(fields: dict[str, Any]) -> Signed:
-    """Take a request apart. Raises Problem."""
+    """Parse a JWS in flattened JSON serialization. Raises Problem."""
     for name in ("protected", "payload", "signature"):
         if not isinstance(fields.get(name), str) or (name != "payload" and not fields[name]):
             raise Problem("malformed", f"missing required field '{name}': the request message was malformed")
@@ -56,7 +56,7 @@ def _object(raw: bytes, name: str) -> dict[str, Any]:
 
 
 def read_key(document: object) -> Key:
-    """An account's public key. Raises Problem."""
+    """Parse and validate an account's public JWK. Raises Problem."""
     if not isinstance(document, dict) or len(msgspec.json.encode(document)) > KEY_BYTES_MAX:
         raise Problem("badPublicKey", "jwk is no key, or a very large one")
     kind = document.get("kty")
@@ -87,12 +87,12 @@ def check_signature(request: Signed, key: Key) -> None:
 def _is_signed(request: Signed, algorithm: str, key: Key) -> bool:
     try:
         return _REGISTRY.get_alg(algorithm).verify(request.signed, request.signature, key)
-    except (JoseError, ValueError, TypeError, AttributeError):  # a key of another kind
+    except (JoseError, ValueError, TypeError, AttributeError):  # the key type does not match the algorithm
         return False
 
 
 def check_binding(document: object, secret: bytes, key: Key, url: str) -> None:
-    """Raise Problem unless an external binding is for this account key (RFC 8555, section 7.3.4)."""
+    """Raise Problem unless an external account binding is valid for this account key (RFC 8555, section 7.3.4)."""
     if not isinstance(document, dict):
         raise Problem("malformed", "externalAccountBinding is no object")
     binding = read_signed(document)

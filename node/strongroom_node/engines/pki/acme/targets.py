@@ -1,6 +1,7 @@
-"""Where the validation of a name may connect. Pure: whoever connects asks here first, for each address.
+"""The IP addresses that challenge validation may connect to. Pure; check each address before connecting.
 
-Strangers choose the names. Without these rules they could make the active node ask servers that only it can reach.
+Unauthenticated clients choose the names. Without these rules they could make the active node send requests to servers
+that only it can reach (SSRF).
 """
 
 from collections.abc import Sequence
@@ -10,21 +11,21 @@ from typing import Final
 from strongroom_node.sdk.cidr import address_in, parse_blocks
 
 _TRANSLATED: Final = (IPv6Network("64:ff9b::/96"), IPv6Network("64:ff9b:1::/48"))
-"""Addresses that stand for IPv4 ones (RFC 6052, RFC 8215)."""
+"""NAT64 prefixes, which embed IPv4 addresses (RFC 6052, RFC 8215)."""
 _METADATA: Final = frozenset(
     ip_address(text) for text in ("fd00:ec2::254", "100.100.100.200", "168.63.129.16", "192.0.0.192")
 )
-"""Where clouds answer their machines with credentials, beside link-local addresses."""
+"""Cloud metadata services outside the link-local ranges, which serve credentials to their machines."""
 
 
 def may_connect(
     address: str, allowed: Sequence[str], permitted: Sequence[str] = (), excluded: Sequence[str] = ()
 ) -> bool:
-    """Tell whether challenge validation may connect to an address.
+    """Return whether challenge validation may connect to an address.
 
     Private networks are allowed, because the clients of an internal CA are there. Loopback, link-local and multicast
-    addresses, cloud metadata services and their IPv6 translations are denied unless they are in `allowed`.
-    `permitted` and `excluded` only restrict further, so `0.0.0.0/0` in `permitted` opens no metadata service.
+    addresses, cloud metadata services and their IPv6 translations are denied unless they are in `allowed`. `permitted`
+    and `excluded` only restrict further, so `0.0.0.0/0` in `permitted` opens no metadata service.
     """
     try:
         found = ip_address(address.partition("%")[0])
@@ -41,7 +42,7 @@ def may_connect(
 
 
 def _meanings(address: IPv4Address | IPv6Address) -> list[IPv4Address | IPv6Address]:
-    """An address, and the IPv4 addresses that it stands for."""
+    """Return the address together with any IPv4 addresses embedded in it."""
     found = [address]
     if isinstance(address, IPv6Address):
         found += [
