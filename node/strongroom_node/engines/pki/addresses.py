@@ -109,10 +109,10 @@ async def read_cluster(engine: PKIEngine, _request: Request) -> Response | None:
 
 async def write_cluster(engine: PKIEngine, request: Request) -> Response | None:
     """Update the external URLs that the request provides."""
-    return Response(data=_describe_cluster(await CLUSTER.change(engine, request, _changed_cluster)))
+    return Response(data=_describe_cluster(await CLUSTER.change(engine, request, _update_cluster)))
 
 
-def _changed_cluster(before: Cluster | None, request: Request) -> Cluster:
+def _update_cluster(before: Cluster | None, request: Request) -> Cluster:
     given = {name: request.fields[name].rstrip("/") for name in ("path", "aia_path") if request.has(name)}
     for name, url in given.items():
         if url and not is_url(url):

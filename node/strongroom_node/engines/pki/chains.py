@@ -34,7 +34,7 @@ def find_chains(
         return results[child, parent]
 
     by_subject: dict[DistinguishedName, list[str]] = {}
-    for name in sorted(issuers, key=lambda name: _rank(issuers[name]))[::-1]:
+    for name in sorted(issuers, key=lambda name: _rank_issuer(issuers[name]))[::-1]:
         by_subject.setdefault(issuers[name].subject, []).append(name)
     parents: dict[str, str | None] = {}
     for name, certificate in issuers.items():
@@ -45,14 +45,14 @@ def find_chains(
         if name in previous and (parent is None or parent in issuers):
             candidates = [other for other in candidates if other == parent or other not in previous]
         parents[name] = next((other for other in candidates if other == parent or verify(name, other)), None)
-    return {name: _climb(name, parents) for name in issuers}
+    return {name: _follow_parents(name, parents) for name in issuers}
 
 
-def _rank(certificate: Certificate) -> tuple[bool, float]:
+def _rank_issuer(certificate: Certificate) -> tuple[bool, float]:
     return certificate.subject == certificate.issuer, certificate.not_valid_after_utc.timestamp()
 
 
-def _climb(name: str, parents: Mapping[str, str | None]) -> tuple[str, ...]:
+def _follow_parents(name: str, parents: Mapping[str, str | None]) -> tuple[str, ...]:
     chain = [name]
     while len(chain) < CHAIN_LENGTH_MAX and (above := parents.get(chain[-1])) is not None and above not in chain:
         chain.append(above)

@@ -39,7 +39,7 @@ def answer(engine: PKIEngine, request: Request, version: object, make: Callable[
             engine.files.clear()
         seen = engine.files[request.relative] = Seen(version, now)
     headers = {HEADER: formatdate(seen.since, usegmt=True)} if now - seen.since >= SETTLED_SECONDS else {}
-    if headers and _has(request, seen.since):
+    if headers and _has_current_copy(request, seen.since):
         return Response(raw=Answer(304, content_type=""), headers=headers)
     body = make()
     if isinstance(body, Stream):
@@ -47,7 +47,7 @@ def answer(engine: PKIEngine, request: Request, version: object, make: Callable[
     return Response(raw=body, headers=headers)
 
 
-def _has(request: Request, since: int) -> bool:
+def _has_current_copy(request: Request, since: int) -> bool:
     """Return whether the client's copy is at least as recent as `since`. An unparsable date counts as absent."""
     text = request.headers.get("If-Modified-Since", "")
     try:

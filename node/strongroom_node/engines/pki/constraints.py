@@ -113,7 +113,7 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
 
     The role's templates must already be expanded. `display_name` is the display name of the caller's token.
     """
-    if _is_too_much(asked):
+    if _exceeds_name_limits(asked):
         return (_TOO_MANY,)
     judged: dict[str, str] = {}
 
@@ -124,27 +124,29 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
 
     wanted, warnings, malformed = _classify_names(role, asked, rule_against)
     # Most certificates have only a common name and DNS SANs, so skip the rules for name types that are absent.
-    refusals = [] if asked.key is None else list(_key(role, asked.key))
+    refusals = [] if asked.key is None else list(_check_key(role, asked.key))
     if not asked.common_name and role.require_cn:
         refusals.append(_NO_COMMON_NAME)
     refusals += malformed
     if asked.common_name:
-        refusals += _common_name(role, asked.common_name, rule_against)
+        refusals += _check_common_name(role, asked.common_name, rule_against)
     if asked.serial_number:
-        refusals += _serial_number(role, asked.serial_number)
-    refusals += _names("subject alternate name", wanted.hosts, rule_against)
+        refusals += _check_serial_number(role, asked.serial_number)
+    refusals += _check_names("subject alternate name", wanted.hosts, rule_against)
     if wanted.emails or asked.others or wanted.addresses or asked.uris:
-        refusals += _names("email address", wanted.emails, lambda name: rule_against(name) or _check_mailbox(name))
-        refusals += _others(role, asked.others)
-        refusals += _addresses(role, wanted.addresses, asked.source)
-        refusals += _uris(role, asked)
+        refusals += _check_names(
+            "email address", wanted.emails, lambda name: rule_against(name) or _check_mailbox(name)
+        )
+        refusals += _check_other_sans(role, asked.others)
+        refusals += _check_ip_sans(role, wanted.addresses, asked.source)
+        refusals += _check_uri_sans(role, asked)
     times = _NO_TIME
     try:
         times = lifetime(role, asked.times, limits, now)
     except Refused as refused:
         refusals.append(refused.refusal)
-    refusals += _user_ids(role, asked.user_ids)
-    refusals += _size(asked, wanted, times)
+    refusals += _check_user_ids(role, asked.user_ids)
+    refusals += _check_fixed_limits(asked, wanted, times)
     if refusals:
         return tuple(refusals)
     others = tuple(map(read_other, asked.others))
@@ -168,7 +170,7 @@ def is_expensive(role: Role, asked: Asked) -> bool:
     return len(text) > _INLINE_IDNA_CHARACTERS_MAX and not text.isascii()
 
 
-def _is_too_much(asked: Asked) -> bool:
+def _exceeds_name_limits(asked: Asked) -> bool:
     """Return whether the request exceeds the limits on names, beyond which comparisons would take too long."""
     names = (*asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
     characters = len(asked.common_name) + len(asked.serial_number) + sum(map(len, names))
@@ -260,7 +262,7 @@ def _check_mailbox(name: str) -> str:
 # --- individual rules
 
 
-def _key(role: Role, key: KeyKind) -> Iterator[Refusal]:
+def _check_key(role: Role, key: KeyKind) -> Iterator[Refusal]:
     """Check the key of a CSR. A generated key always matches the role."""
     if role.key_type not in {"any", key.type}:
         yield Refusal(f"role requires keys of type {role.key_type}", f"key_type: the CSR's key is of type {key.type}")
@@ -273,7 +275,7 @@ def _key(role: Role, key: KeyKind) -> Iterator[Refusal]:
         )
 
 
-def _common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> Iterator[Refusal]:
+def _check_common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> Iterator[Refusal]:
     if role.cn_validations == ("disabled",):
         return
     kind = "email" if "@" in name else "hostname"
@@ -284,7 +286,7 @@ def _common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> I
         yield Refusal(f"common name {name} not allowed by this role", rule)
 
 
-def _names(kind: str, names: tuple[str, ...], rule_against: Callable[[str], str]) -> Iterator[Refusal]:
+def _check_names(kind: str, names: tuple[str, ...], rule_against: Callable[[str], str]) -> Iterator[Refusal]:
     for name in names:
         if rule := rule_against(name):
             yield Refusal(f"{kind} {name} not allowed by this role", rule)
@@ -298,19 +300,23 @@ def name_refusal(role: Role, text: str, display_name: str) -> str:
         return f"{error}: {text}"
     if name.wildcard and not role.allow_wildcard_certificates:
         return f"allow_wildcard_certificates: {text} is a wildcard"
-    if role.enforce_hostnames and not _is_written_well(name):
+    if role.enforce_hostnames and not _is_valid_hostname(name):
         return f"enforce_hostnames: {text} is no host name"
     if role.enforce_hostnames and name.is_email and not is_mailbox(f"{text.partition('@')[0]}@{to_ascii(name.host)}"):
         return f"{_NO_MAILBOX}: {text}"
     is_allowed = (
         role.allow_any_name
-        or (role.allow_localhost and _is_local(name.host, role.allow_subdomains))
-        or (role.allow_token_displayname and bool(display_name) and _is_caller(role, name, display_name.lower()))
+        or (role.allow_localhost and _is_localhost(name.host, role.allow_subdomains))
+        or (
+            role.allow_token_displayname
+            and bool(display_name)
+            and _matches_display_name(role, name, display_name.lower())
+        )
     )
-    return "" if is_allowed else _domain_refusal(role, name)
+    return "" if is_allowed else _check_allowed_domains(role, name)
 
 
-def _is_written_well(name: Written) -> bool:
+def _is_valid_hostname(name: Written) -> bool:
     if name.wildcard and not is_wild_label(name.wildcard):
         return False
     try:
@@ -319,11 +325,11 @@ def _is_written_well(name: Written) -> bool:
         return False
 
 
-def _is_local(host: str, with_subdomains: bool) -> bool:
+def _is_localhost(host: str, with_subdomains: bool) -> bool:
     return host in _LOCAL or (with_subdomains and host.endswith(_BELOW_LOCAL))
 
 
-def _is_caller(role: Role, name: Written, display_name: str) -> bool:
+def _matches_display_name(role: Role, name: Written, display_name: str) -> bool:
     if name.text.lower() == display_name:
         return True
     if not role.allow_subdomains:
@@ -349,7 +355,7 @@ def _list_parents(name: Written) -> Iterator[str]:
         yield parent
 
 
-def _domain_refusal(role: Role, name: Written) -> str:
+def _check_allowed_domains(role: Role, name: Written) -> str:
     """Return the rule that excludes a name from the role's domains, or "" if the name belongs to one."""
     domains, globs = _index_domains(role.allowed_domains)
     text = name.text.lower()
@@ -369,12 +375,12 @@ def _domain_refusal(role: Role, name: Written) -> str:
     return reason or f"allowed_domains: {name.text} belongs to none of them"
 
 
-def _serial_number(role: Role, number: str) -> Iterator[Refusal]:
+def _check_serial_number(role: Role, number: str) -> Iterator[Refusal]:
     if not matches_any(number, role.allowed_serial_numbers):
         yield Refusal(f"serial_number {number} not allowed by this role", "allowed_serial_numbers: no pattern fits")
 
 
-def _others(role: Role, texts: tuple[str, ...]) -> Iterator[Refusal]:
+def _check_other_sans(role: Role, texts: tuple[str, ...]) -> Iterator[Refusal]:
     try:
         others = [read_other(text) for text in texts]
     except NameInvalid as error:
@@ -406,7 +412,7 @@ def read_other(text: str) -> tuple[str, str]:
     return number, value
 
 
-def _addresses(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[Refusal]:
+def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[Refusal]:
     strange = [text for text in addresses if read_address(text) is None]
     for text in strange:
         yield Refusal(f'the value "{text}" is not a valid IP address', "ip_sans: an address has no name and no mask")
@@ -423,7 +429,7 @@ def _addresses(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[
             )
 
 
-def _uris(role: Role, asked: Asked) -> Iterator[Refusal]:
+def _check_uri_sans(role: Role, asked: Asked) -> Iterator[Refusal]:
     if asked.uris and not role.allowed_uri_sans:
         yield Refusal(
             f"URI Subject Alternative Names are not allowed in this role, but were provided via {asked.source}",
@@ -444,7 +450,7 @@ def _uris(role: Role, asked: Asked) -> Iterator[Refusal]:
             )
 
 
-def _user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[Refusal]:
+def _check_user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[Refusal]:
     if not user_ids:
         return
     globs = GlobIndex(map(str.lower, role.allowed_user_ids))
@@ -453,7 +459,7 @@ def _user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[Refusal]:
             yield Refusal(f"user_id {user_id} is not allowed by this role", "allowed_user_ids: no pattern fits")
 
 
-def _size(asked: Asked, wanted: Allowed, times: Lifetime) -> Iterator[Refusal]:
+def _check_fixed_limits(asked: Asked, wanted: Allowed, times: Lifetime) -> Iterator[Refusal]:
     """Check the limits that no role can lift: a valid period, the number of names and the common name's length."""
     if times.begins >= times.ends:
         relation = "equal to" if times.begins == times.ends else "later than"
@@ -465,11 +471,11 @@ def _size(asked: Asked, wanted: Allowed, times: Lifetime) -> Iterator[Refusal]:
     names = (*wanted.hosts, *wanted.emails, *wanted.addresses, *wanted.uris)
     if len(names) > NAMES_MAX:
         yield _TOO_MANY
-    if asked.common_name != wanted.common_name and not _is_among(asked.common_name, wanted):
+    if asked.common_name != wanted.common_name and not _is_among_sans(asked.common_name, wanted):
         yield Refusal(_TOO_LONG, "common_name: a longer one fits into no subject, and has to be an alternative name")
 
 
-def _is_among(name: str, wanted: Allowed) -> bool:
+def _is_among_sans(name: str, wanted: Allowed) -> bool:
     try:
         return name in wanted.emails or to_ascii(name) in wanted.hosts
     except NameInvalid:

@@ -141,12 +141,12 @@ def add_key_usage(extensions: Extensions, usages: Collection[str]) -> None:
         flags = [name in usages for name in KEY_USAGES]
         if "KeyAgreement" not in usages:
             flags[-2:] = False, False  # EncipherOnly and DecipherOnly are undefined without it
-        _add(extensions, x509.KeyUsage(*flags), critical=True)
+        _add_extension(extensions, x509.KeyUsage(*flags), critical=True)
 
 
 def add_basic_constraints(extensions: Extensions, constraints: BasicConstraints, *, critical: bool = True) -> None:
     """Set the basic constraints."""
-    _add(extensions, x509.BasicConstraints(*constraints), critical=critical)
+    _add_extension(extensions, x509.BasicConstraints(*constraints), critical=critical)
 
 
 def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
@@ -165,15 +165,15 @@ def address_extensions(addresses: Addresses) -> Extensions:
     made: Extensions = {}
     if places:
         access = [x509.AccessDescription(kind, x509.UniformResourceIdentifier(url)) for kind, url in places]
-        _add(made, x509.AuthorityInformationAccess(access))
+        _add_extension(made, x509.AuthorityInformationAccess(access))
     if addresses.crl_distribution_points:
-        _add(made, x509.CRLDistributionPoints(_points(addresses.crl_distribution_points)))
+        _add_extension(made, x509.CRLDistributionPoints(_build_distribution_points(addresses.crl_distribution_points)))
     if addresses.delta_crl_distribution_points:
-        _add(made, x509.FreshestCRL(_points(addresses.delta_crl_distribution_points)))
+        _add_extension(made, x509.FreshestCRL(_build_distribution_points(addresses.delta_crl_distribution_points)))
     return made
 
 
-def _points(urls: Iterable[str]) -> list[x509.DistributionPoint]:
+def _build_distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoint]:
     return [x509.DistributionPoint([x509.UniformResourceIdentifier(url)], None, None, None) for url in urls]
 
 
@@ -188,9 +188,9 @@ def _encode_role(role: Role) -> tuple[bytes, Extensions]:
         add_basic_constraints(extensions, BasicConstraints(is_ca=False))
     add_key_usage(extensions, parse_key_usage(role.key_usage))
     if (extended := _build_extended_key_usage(role)) is not None:
-        _add(extensions, extended)
+        _add_extension(extensions, extended)
     if role.policy_identifiers:
-        _add(extensions, x509.CertificatePolicies(map(read_policy, role.policy_identifiers)))
+        _add_extension(extensions, x509.CertificatePolicies(map(read_policy, role.policy_identifiers)))
     return rdns, extensions
 
 
@@ -220,5 +220,5 @@ def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
         add_basic_constraints(extensions, BasicConstraints(is_ca=False), critical=is_critical)
 
 
-def _add(made: Extensions, extension: x509.ExtensionType, *, critical: bool = False) -> None:
+def _add_extension(made: Extensions, extension: x509.ExtensionType, *, critical: bool = False) -> None:
     made[extension.oid] = der.extension(extension, critical=critical)

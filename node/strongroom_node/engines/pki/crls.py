@@ -35,7 +35,7 @@ TEXT_BYTES_MAX: Final = 16 << 20
 """Maximum size of a CRL that is sent as PEM or JSON, which requires all of it in memory."""
 
 
-def _authority(engine: PKIEngine, request: Request) -> str:
+def _resolve_ca(engine: PKIEngine, request: Request) -> str:
     """Return the ID of the CA of the URL's issuer or of the default issuer, or "" if there is no default."""
     reference = request.fields.get("issuer_ref", "default")
     if reference == "default" and not engine.issuers().default:
@@ -43,7 +43,7 @@ def _authority(engine: PKIEngine, request: Request) -> str:
     return engine.issuer(engine.find_issuer(reference)).authority
 
 
-def _size(head: ListHead) -> int:
+def _compute_crl_size(head: ListHead) -> int:
     entries = 0 if head.is_disabled else sum(size for _, size in head.parts)
     return len(head.opening) + entries + len(head.closing)
 
@@ -52,7 +52,7 @@ class _Pieces:
     """A large CRL, streamed part by part. Parts are append-only, but a later CRL may delete them."""
 
     def __init__(self, engine: PKIEngine, authority: str, head: ListHead) -> None:
-        self._left = _size(head)
+        self._left = _compute_crl_size(head)
         self._pieces = pieces(engine, authority, head)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
@@ -69,26 +69,26 @@ class _Pieces:
 
 async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
     """Return the delta CRL in DER, or b"" if the issuer has no CRL."""
-    delta = await find_delta(engine, _authority(engine, request))
+    delta = await find_delta(engine, _resolve_ca(engine, request))
     return b"" if delta is None else delta.list
 
 
 def _load_complete(engine: PKIEngine, request: Request) -> bytes:
     """Return the complete CRL in DER, or b"" if there is none. Raise BadRequest if it is too large to buffer."""
-    authority = _authority(engine, request)
+    authority = _resolve_ca(engine, request)
     head = head_of(engine, authority) if authority else None
     if head is None:
         return b""
-    if _size(head) > TEXT_BYTES_MAX:
+    if _compute_crl_size(head) > TEXT_BYTES_MAX:
         raise BadRequest(f"the revocation list has more than {TEXT_BYTES_MAX} bytes: fetch it in DER")
     return b"".join(pieces(engine, authority, head))
 
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the complete CRL in DER."""
-    authority = _authority(engine, request)
+    authority = _resolve_ca(engine, request)
     head = head_of(engine, authority) if authority else None
-    if head is not None and _size(head) > WHOLE_BYTES_MAX:
+    if head is not None and _compute_crl_size(head) > WHOLE_BYTES_MAX:
         return answer(engine, request, (authority, head.number), lambda: Stream(_Pieces(engine, authority, head), DER))
     return _serve_complete(engine, request, DER)
 
@@ -100,7 +100,7 @@ async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
 
 async def read_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return the complete CRL as PEM in a JSON response."""
-    return _data(_load_complete(engine, request))
+    return _build_json_response(_load_complete(engine, request))
 
 
 async def read_delta_der(engine: PKIEngine, request: Request) -> Response | None:
@@ -115,7 +115,7 @@ async def read_delta_pem(engine: PKIEngine, request: Request) -> Response | None
 
 async def read_delta_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return the delta CRL as PEM in a JSON response."""
-    return _data(await _load_delta(engine, request))
+    return _build_json_response(await _load_delta(engine, request))
 
 
 async def read_text(engine: PKIEngine, request: Request) -> Response | None:
@@ -135,33 +135,35 @@ def _describe_issuer_crl(request: Request, der: bytes) -> Response:
             f"unable to find CRL for issuer: {request.fields['issuer_ref'][:64]}; an issuer needs its key and the "
             "usage crl-signing"
         )
-    return Response(data={"crl": _text(der).decode()})
+    return Response(data={"crl": _encode_pem(der).decode()})
 
 
-def _text(der: bytes) -> bytes:
+def _encode_pem(der: bytes) -> bytes:
     return pem(LABEL, der).encode() if der else b""
 
 
 def _serve_complete(engine: PKIEngine, request: Request, content_type: str) -> Response:
-    authority = _authority(engine, request)
+    authority = _resolve_ca(engine, request)
     head = head_of(engine, authority) if authority else None
     version = authority, 0 if head is None else head.number
     return answer(engine, request, version, lambda: _encode_file(_load_complete(engine, request), content_type))
 
 
 async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -> Response:
-    authority = _authority(engine, request)
+    authority = _resolve_ca(engine, request)
     delta = await find_delta(engine, authority)
     number, der = (0, b"") if delta is None else (delta.number, delta.list)
     return answer(engine, request, (authority, number), lambda: _encode_file(der, content_type))
 
 
 def _encode_file(der: bytes, content_type: str) -> Answer:
-    return Answer(200 if der else 204, _text(der) if content_type == PEM else der, content_type)
+    return Answer(200 if der else 204, _encode_pem(der) if content_type == PEM else der, content_type)
 
 
-def _data(der: bytes) -> Response:
-    return Response(data={"certificate": _text(der).decode(), "revocation_time": 0, "revocation_time_rfc3339": ""})
+def _build_json_response(der: bytes) -> Response:
+    return Response(
+        data={"certificate": _encode_pem(der).decode(), "revocation_time": 0, "revocation_time_rfc3339": ""}
+    )
 
 
 # --- settings
@@ -169,7 +171,7 @@ def _data(der: bytes) -> Response:
 
 async def rotate(engine: PKIEngine, _request: Request) -> Response | None:
     """Rebuild all complete CRLs."""
-    return await _each(engine, delta=False)
+    return await _rebuild_crls(engine, delta=False)
 
 
 async def rotate_delta(engine: PKIEngine, _request: Request) -> Response | None:
@@ -179,10 +181,10 @@ async def rotate_delta(engine: PKIEngine, _request: Request) -> Response | None:
             data={"success": True},
             warnings=["requested rebuild of delta CRL when delta CRL is not enabled; this is a no-op"],
         )
-    return await _each(engine, delta=True)
+    return await _rebuild_crls(engine, delta=True)
 
 
-async def _each(engine: PKIEngine, *, delta: bool) -> Response:
+async def _rebuild_crls(engine: PKIEngine, *, delta: bool) -> Response:
     response = Response(data={"success": True})
     for authority, issuer in authorities(engine).items():
         if find_lister(engine, authority) is None:
@@ -205,7 +207,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     if (before.disable, before.enable_delta) != (after.disable, after.enable_delta) or (
         before.auto_rebuild and not after.auto_rebuild
     ):
-        response.warnings += (await _each(engine, delta=False)).warnings
+        response.warnings += (await _rebuild_crls(engine, delta=False)).warnings
     return response
 
 
@@ -220,7 +222,7 @@ def _apply_request(before: ListConfig | None, request: Request) -> ListConfig:
 def checked(config: ListConfig) -> ListConfig:
     """Validate the CRL configuration and return it. Raises BadRequest."""
     seconds = {
-        name: _seconds(name, getattr(config, name))
+        name: _parse_seconds(name, getattr(config, name))
         for name in ("expiry", "ocsp_expiry", "auto_rebuild_grace_period", "delta_rebuild_interval")
     }
     if seconds["expiry"] < 1:
@@ -242,7 +244,7 @@ def checked(config: ListConfig) -> ListConfig:
     return config
 
 
-def _seconds(name: str, text: str) -> float:
+def _parse_seconds(name: str, text: str) -> float:
     try:
         seconds = parse_duration(text)
     except DurationInvalid as error:
@@ -274,7 +276,7 @@ _CONFIG: Final[dict[str, Field]] = {
 }
 
 
-def _paths() -> Iterable[Path]:
+def _build_paths() -> Iterable[Path]:
     issuer: dict[str, Any] = {"issuer_ref": Text("`default`, or the issuer's id or name.")}
     complete: dict[str, Handler] = {"": read_der, "/pem": read_pem}
     delta: dict[str, Handler] = {"": read_delta_der, "/pem": read_delta_pem}
@@ -300,5 +302,5 @@ PATHS = (
     Path("crl/rotate", read=rotate, help="Make the revocation lists anew."),
     Path("crl/rotate-delta", read=rotate_delta, help="Make the lists of latest changes anew."),
     Path("config/crl", fields=_CONFIG, read=read_config, update=write_config, help="Read and set how lists are made."),
-    *_paths(),
+    *_build_paths(),
 )

@@ -42,10 +42,10 @@ _OURS: Final = frozenset(
 async def resign(engine: PKIEngine, request: Request) -> Response | None:
     """Merge several CRLs, all signed by the issuer's key, into one newly signed CRL."""
     issuer = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).certificate
-    return await _answered(engine, request, _combined, issuer, request.get("crls") or [])
+    return await _handle_signing_request(engine, request, _merge_crls, issuer, request.get("crls") or [])
 
 
-def _combined(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extensions, list[str]]:
+def _merge_crls(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extensions, list[str]]:
     """Merge the CRLs' entries and collect warnings. A duplicate keeps the earlier time. Raises BadRequest."""
     found: Entries = {}
     warnings = []
@@ -60,7 +60,7 @@ def _combined(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extension
             raise BadRequest(f"failed decoding crl {number}: it is no single PEM block with a list") from None
         if not is_ours:
             raise BadRequest(f"CRL index: {number} was not signed by requested issuer")
-        _check_length(len(found) + len(entries))
+        _check_entry_count(len(found) + len(entries))
         for entry in entries:
             known = found.setdefault(entry.serial_number, entry)
             if known.revocation_date_utc != entry.revocation_date_utc:
@@ -74,14 +74,16 @@ def _combined(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extension
 
 async def sign(engine: PKIEngine, request: Request) -> Response | None:
     """Sign a CRL with arbitrary entries and extensions from the request."""
-    return await _answered(engine, request, _read, request.get("revoked_certs"), request.get("extensions"))
+    return await _handle_signing_request(
+        engine, request, _parse_entries, request.get("revoked_certs"), request.get("extensions")
+    )
 
 
-def _read(certificates: object, more: object) -> tuple[Entries, Extensions, list[str]]:
+def _parse_entries(certificates: object, more: object) -> tuple[Entries, Extensions, list[str]]:
     """Parse the CRL entries and extensions of a request. Raises BadRequest."""
     found: Entries = {}
-    given = _maps(certificates, "revoked_certs")
-    _check_length(len(given))
+    given = _require_objects(certificates, "revoked_certs")
+    _check_entry_count(len(given))
     for number, each in enumerate(given):
         serial = read_serial(str(each.get("serial_number", "")))
         if serial is None:
@@ -93,16 +95,16 @@ def _read(certificates: object, more: object) -> tuple[Entries, Extensions, list
             text = shown_moment(time) if isinstance(time, int) else str(time)
             seconds = read_moment(text, "revocation_time")  # the library fails on years before 1950
             found[serial] = x509.RevokedCertificateBuilder(
-                serial, moment(seconds).replace(tzinfo=None), _extensions(each.get("extensions"))
+                serial, moment(seconds).replace(tzinfo=None), _parse_extensions(each.get("extensions"))
             ).build()
         except Refused as refused:
             raise BadRequest(f"failed parsing revocation_time from entry {number}: {refused.refusal.text}") from None
         except (ValueError, OverflowError, OSError) as error:
             raise BadRequest(f"entry {number} cannot be written: {error}") from None
-    return found, _extensions(more), []
+    return found, _parse_extensions(more), []
 
 
-def _maps(value: object, field: str) -> list[dict[str, Any]]:
+def _require_objects(value: object, field: str) -> list[dict[str, Any]]:
     if value is None:
         return []
     if not isinstance(value, list) or not all(isinstance(each, dict) for each in value):
@@ -110,10 +112,10 @@ def _maps(value: object, field: str) -> list[dict[str, Any]]:
     return value
 
 
-def _extensions(value: object) -> Extensions:
+def _parse_extensions(value: object) -> Extensions:
     """Parse extensions given as `id`, `critical` and `value` (base64 of DER)."""
     found: dict[x509.ObjectIdentifier, x509.Extension[x509.ExtensionType]] = {}
-    for each in _maps(value, "extensions"):
+    for each in _require_objects(value, "extensions"):
         try:
             kind = x509.ObjectIdentifier(str(each.get("id", "")))
             content = decode_base64(str(each.get("value", "")))
@@ -128,12 +130,12 @@ def _extensions(value: object) -> Extensions:
     return list(found.values())
 
 
-def _check_length(length: int) -> None:
+def _check_entry_count(length: int) -> None:
     if length > ENTRIES_MAX:
         raise BadRequest(f"a list that is signed on request has at most {ENTRIES_MAX} entries")
 
 
-async def _answered(
+async def _handle_signing_request(
     engine: PKIEngine, request: Request, read: Callable[..., tuple[Entries, Extensions, list[str]]], *given: object
 ) -> Response:
     """Validate the common fields, then read the entries and sign the CRL off the event loop."""
@@ -156,11 +158,11 @@ async def _answered(
     if base >= 0:
         fixed.append(x509.DeltaCRLIndicator(base))
     now = engine.now()
-    der, warnings = await engine.system.run_long(_signed, lister, fixed, (now, now + seconds), read, given)
+    der, warnings = await engine.system.run_long(_sign_crl, lister, fixed, (now, now + seconds), read, given)
     return Response(data={"crl": encode_base64(der) if form == "der" else pem(LABEL, der) + "\n"}, warnings=warnings)
 
 
-def _signed(
+def _sign_crl(
     lister: Lister,
     fixed: list[x509.ExtensionType],
     times: tuple[int, int],

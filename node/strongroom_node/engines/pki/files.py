@@ -20,17 +20,17 @@ DER: Final = "application/pkix-cert"
 PEM: Final = "application/pem-certificate-chain"
 
 
-def _default(engine: PKIEngine) -> OpenIssuer | None:
+def _find_default_issuer(engine: PKIEngine) -> OpenIssuer | None:
     found = engine.issuers().default
     return engine.issuer(found) if found else None
 
 
-def _default_text(engine: PKIEngine) -> str:
-    issuer = _default(engine)
+def _get_default_issuer_pem(engine: PKIEngine) -> str:
+    issuer = _find_default_issuer(engine)
     return "" if issuer is None else issuer.text
 
 
-def _raw(text: str | None, kind: str) -> Answer:
+def _build_raw_response(text: str | None, kind: str) -> Answer:
     """Build a raw response. Empty content gives 204, which scripts that wait for a CA expect."""
     if not text:
         return Answer(204, content_type=kind)
@@ -39,43 +39,43 @@ def _raw(text: str | None, kind: str) -> Answer:
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's certificate in DER."""
-    text = _default_text(engine)
-    return answer(engine, request, text, lambda: _raw(text, DER))
+    text = _get_default_issuer_pem(engine)
+    return answer(engine, request, text, lambda: _build_raw_response(text, DER))
 
 
 async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's certificate in PEM."""
-    text = _default_text(engine)
-    return answer(engine, request, text, lambda: _raw(text, PEM))
+    text = _get_default_issuer_pem(engine)
+    return answer(engine, request, text, lambda: _build_raw_response(text, PEM))
 
 
 async def read_chain(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's chain in PEM."""
-    issuer = _default(engine)
+    issuer = _find_default_issuer(engine)
     text = "" if issuer is None else "\n".join(chain_of(engine, issuer))
     return answer(engine, request, text, lambda: Answer(200 if text else 204, text.encode(), DER))
 
 
-def _data(certificate: str, **more: Any) -> Response:
+def _build_json_response(certificate: str, **more: Any) -> Response:
     return Response(data={"certificate": certificate, "revocation_time": 0, "revocation_time_rfc3339": "", **more})
 
 
 async def read_json(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer's certificate in a JSON response."""
-    return _data(_required(engine).text)
+    return _build_json_response(_require_default_issuer(engine).text)
 
 
 async def read_chain_json(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer's chain in a JSON response."""
-    text = "\n".join(chain_of(engine, _required(engine)))
-    return _data(text, ca_chain=text)
+    text = "\n".join(chain_of(engine, _require_default_issuer(engine)))
+    return _build_json_response(text, ca_chain=text)
 
 
-def _required(engine: PKIEngine) -> OpenIssuer:
+def _require_default_issuer(engine: PKIEngine) -> OpenIssuer:
     return engine.issuer(engine.find_issuer("default"))
 
 
-def _find(engine: PKIEngine, request: Request) -> str | None:
+def _find_certificate_pem(engine: PKIEngine, request: Request) -> str | None:
     """Return the stored certificate with the request's serial number in PEM, or None."""
     serial = read_serial(request.fields["serial"])
     packed = None if serial is None else engine.view.get(CERTIFICATES + serial_key(serial))
@@ -84,22 +84,26 @@ def _find(engine: PKIEngine, request: Request) -> str | None:
 
 async def read_certificate(engine: PKIEngine, request: Request) -> Response | None:
     """Return a certificate and its revocation status by serial number."""
-    text = _find(engine, request)
+    text = _find_certificate_pem(engine, request)
     if text is None:
         return None
     serial = serial_key(read_serial(request.fields["serial"]) or 0)
     known = engine.view.get_checked(REVOKED + serial, records.decode_revoked)
-    return _data(text) if known is None else _data(text, **revocation(known), issuer_id=known.issuer)
+    return (
+        _build_json_response(text)
+        if known is None
+        else _build_json_response(text, **revocation(known), issuer_id=known.issuer)
+    )
 
 
 async def read_certificate_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return a certificate by serial number, in DER."""
-    return Response(raw=_raw(_find(engine, request), DER))
+    return Response(raw=_build_raw_response(_find_certificate_pem(engine, request), DER))
 
 
 async def read_certificate_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return a certificate by serial number, in PEM."""
-    return Response(raw=_raw(_find(engine, request), PEM))
+    return Response(raw=_build_raw_response(_find_certificate_pem(engine, request), PEM))
 
 
 async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
@@ -120,16 +124,16 @@ async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | No
 async def read_issuer_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in DER."""
     text = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).text
-    return answer(engine, request, text, lambda: _raw(text, DER))
+    return answer(engine, request, text, lambda: _build_raw_response(text, DER))
 
 
 async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in PEM."""
     text = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).text
-    return answer(engine, request, text, lambda: _raw(text, PEM))
+    return answer(engine, request, text, lambda: _build_raw_response(text, PEM))
 
 
-def _paths() -> Iterable[Path]:
+def _build_paths() -> Iterable[Path]:
     issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.")}
     serial = {"serial": Text("Serial number in hexadecimal digits, with colons, dashes or without.")}
     for pattern, handler, fields, text in (
@@ -150,4 +154,4 @@ def _paths() -> Iterable[Path]:
         yield Path(pattern, fields=fields, read=handler, unauthenticated=True, help=text)
 
 
-PATHS = tuple(_paths())
+PATHS = tuple(_build_paths())

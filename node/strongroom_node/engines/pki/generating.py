@@ -88,7 +88,7 @@ def _list_key_warnings(request: Request) -> list[str]:
     return [f"{', '.join(unused)} had no effect, because an existing key was used"] if unused else []
 
 
-def _root_addresses(engine: PKIEngine) -> Addresses:
+def _resolve_root_urls(engine: PKIEngine) -> Addresses:
     """Return the mount's URLs for a new root, or none if a template has no value, as `{{issuer_id}}` does here."""
     try:
         return filled(engine.mount_addresses(), "", engine.cluster())
@@ -99,18 +99,18 @@ def _root_addresses(engine: PKIEngine) -> Addresses:
 async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     """Generate a self-signed root CA."""
     form, role = check_format(request.get("format")), build_ca_role(request)
-    name = check_name(engine.issuers(), ISSUER_DIRECTORY, _issuer_name(engine, request))
-    allowed, addresses = await _check_names(engine, request, role), _root_addresses(engine)
+    name = check_name(engine.issuers(), ISSUER_DIRECTORY, _choose_issuer_name(engine, request))
+    allowed, addresses = await _check_names(engine, request, role), _resolve_root_urls(engine)
     contents, _ = await engine.system.run_blocking(build_ca_contents, request, role, allowed, addresses)
     private = await _select_key(engine, request)
-    way, key_der = _way(request, private), keypair.public_der(private.public_key())
+    way, key_der = _parse_signing_options(request, private), keypair.public_der(private.public_key())
     contents = keep_existing_subject(contents, key_der, list_issuer_certificates(engine))
     signing = _create_signer(contents, private).certificate(contents, new_serial(engine.now()), key_der, way)
     made = await engine.follow(private, signing)
     certificate = Certificate(made.der)
     with engine.view.transaction() as tx:
         key, _ = add_key(tx, private, request.get("key_name", ""))
-        issuer, _ = add_issuer(tx, certificate, name, _algorithm(private, way))
+        issuer, _ = add_issuer(tx, certificate, name, _name_signature_algorithm(private, way))
         put_certificate(tx, entries_of(made, issuer, names_of(certificate)))
         key_name = directory(tx, KEY_DIRECTORY).names[key]
     await tx.commit()
@@ -119,11 +119,11 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     _add_exported(data, request, private, form)
     data |= {"issuer_id": issuer, "issuer_name": name, "key_id": key, "key_name": key_name}
     response = Response(data=data, warnings=[*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)])
-    _warn(response, contents, addresses)
+    _add_root_warnings(response, contents, addresses)
     return response
 
 
-def _issuer_name(engine: PKIEngine, request: Request) -> str:
+def _choose_issuer_name(engine: PKIEngine, request: Request) -> str:
     """Return the name of a new root. A rotated root defaults to `next`, unless that name is taken."""
     name = str(request.get("issuer_name", ""))
     is_rotation = request.relative.startswith("root/rotate/")
@@ -137,19 +137,19 @@ def _add_exported(data: dict[str, Any], request: Request, private: keypair.Priva
         add_private_key(data, block, keypair.kind_of(private).type, form)
 
 
-def _warn(response: Response, contents: Contents, addresses: Addresses) -> None:
+def _add_root_warnings(response: Response, contents: Contents, addresses: Addresses) -> None:
     if contents.subject == EMPTY_NAME.encoded:
         response.warn("This issuer certificate has no subject; many clients will refuse what it issues.")
     if addresses.is_empty:
         response.warn(MISSING)
 
 
-def _way(request: Request, private: Private) -> SigningWay:
+def _parse_signing_options(request: Request, private: Private) -> SigningWay:
     kind = keypair.kind_of(private)
     return SigningWay(keypair.wanted_hash_bits(kind.type, request.get("signature_bits")), request.get("use_pss", False))
 
 
-def _algorithm(private: Private, way: SigningWay) -> str:
+def _name_signature_algorithm(private: Private, way: SigningWay) -> str:
     """Return the name of the root's signature algorithm, which its CRLs will also use."""
     kind: KeyKind = keypair.kind_of(private)
     if kind.type == "rsa":
@@ -166,7 +166,10 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     key_der = keypair.public_der(private.public_key())
     contents = keep_existing_subject(contents, key_der, list_issuer_certificates(engine))
     csr = await engine.run(
-        private, _create_signer(contents, private).sign_csr, contents.extensions, _way(request, private)
+        private,
+        _create_signer(contents, private).sign_csr,
+        contents.extensions,
+        _parse_signing_options(request, private),
     )
     with engine.view.transaction() as tx:
         key, _ = add_key(tx, private, request.get("key_name", ""))

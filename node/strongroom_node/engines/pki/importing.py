@@ -38,7 +38,9 @@ def read_bundle(text: str) -> tuple[list[Certificate], list[Private]]:
         raise BadRequest(f"error when parsing the bundle: invalid PEM data: {cause}") from None
     if not 0 < len(blocks) <= PARTS_MAX:
         raise BadRequest(f"a bundle has 1 to {PARTS_MAX} certificates and keys, not {len(blocks)}")
-    certificates = [_read_authority(number, block) for number, block in enumerate(blocks) if _is_certificate(block)]
+    certificates = [
+        _read_ca_certificate(number, block) for number, block in enumerate(blocks) if _is_certificate(block)
+    ]
     return certificates, [keypair.read_private(block) for block in blocks if not _is_certificate(block)]
 
 
@@ -55,7 +57,7 @@ def _is_certificate(block: Block) -> bool:
     )
 
 
-def _read_authority(number: int, block: Block) -> Certificate:
+def _read_ca_certificate(number: int, block: Block) -> Certificate:
     try:
         certificate = parse_certificate(block.der)
         keypair.kind_of(certificate.public_key())
@@ -70,20 +72,20 @@ def _read_authority(number: int, block: Block) -> Certificate:
 
 async def bring(engine: PKIEngine, request: Request) -> Response | None:
     """Import certificates and keys."""
-    return await _bring(engine, pem_text(request, "pem_bundle", _IMPORTED), with_keys=True)
+    return await _import_bundle(engine, pem_text(request, "pem_bundle", _IMPORTED), with_keys=True)
 
 
 async def bring_certificates(engine: PKIEngine, request: Request) -> Response | None:
     """Import certificates only."""
-    return await _bring(engine, pem_text(request, "pem_bundle", _IMPORTED), with_keys=False)
+    return await _import_bundle(engine, pem_text(request, "pem_bundle", _IMPORTED), with_keys=False)
 
 
 async def set_signed(engine: PKIEngine, request: Request) -> Response | None:
     """Import the certificate that another CA issued for this mount's CSR."""
-    return await _bring(engine, pem_text(request, "certificate", _IMPORTED), with_keys=False)
+    return await _import_bundle(engine, pem_text(request, "certificate", _IMPORTED), with_keys=False)
 
 
-async def _bring(engine: PKIEngine, text: str, *, with_keys: bool) -> Response:
+async def _import_bundle(engine: PKIEngine, text: str, *, with_keys: bool) -> Response:
     engine.require_active()
     certificates, privates = await engine.system.run_long(read_bundle, text)
     if privates and not with_keys:

@@ -226,10 +226,10 @@ async def list_issuers(engine: PKIEngine, request: Request) -> Response | None:
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer."""
-    return _config(engine.issuers())
+    return _describe_config(engine.issuers())
 
 
-def _config(known: Directory) -> Response:
+def _describe_config(known: Directory) -> Response:
     return Response(data={"default": known.default, "default_follows_latest_issuer": known.follows_latest})
 
 
@@ -247,7 +247,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
         known = msgspec.structs.replace(known, default=name, follows_latest=follows)
         tx.put(ISSUER_DIRECTORY, records.encode(known))
     await tx.commit()
-    response = _config(known)
+    response = _describe_config(known)
     if name and not engine.issuer(name).stored.key:
         response.warn(
             "This selected default issuer has no key associated with it. Some operations like issuing certificates and "

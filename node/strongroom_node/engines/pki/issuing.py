@@ -41,13 +41,13 @@ async def issue(engine: PKIEngine, request: Request) -> Response | None:
     """Issue a certificate for a new private key, which is returned but not stored."""
     role = engine.role(request.fields["role"])
     wishes = request.has("key_type") or request.has("key_bits")
-    response = await _issue_certificate(engine, request, _with_kind(request, role), None)
+    response = await _issue_certificate(engine, request, _apply_key_type(request, role), None)
     if wishes and role.key_type != "any":
         response.warn("parameters key_type and key_bits ignored as role had specific values")
     return response
 
 
-def _with_kind(request: Request, role: Role) -> Role:
+def _apply_key_type(request: Request, role: Role) -> Role:
     """Apply the request's key type and size to a role that allows any type. Raises BadRequest."""
     if role.key_type != "any":
         return role
@@ -157,11 +157,13 @@ async def _issue_certificate(
             engine, request.get("issuer_ref") if request.relative.startswith("issuer/") else role.issuer_ref
         )
     asked, limits = collect_names(request, role, csr, is_verbatim=is_verbatim), engine.limits(by.issuer)
-    found = await evaluate_role(engine, filled_role(engine, request, role), asked, _caller(request), limits, by.now)
-    if isinstance(found, Allowed) and (warnings := _not_believed(by.way, found.hosts)):
+    found = await evaluate_role(
+        engine, filled_role(engine, request, role), asked, _get_display_name(request), limits, by.now
+    )
+    if isinstance(found, Allowed) and (warnings := _list_constraint_warnings(by.way, found.hosts)):
         found = msgspec.structs.replace(found, warnings=(*found.warnings, *warnings))
     if request.get("dry_run", False):
-        return _forecast(found)
+        return _describe_dry_run(found)
     if not isinstance(found, Allowed):
         raise BadRequest(*found[0])
     if csr is None and role.key_type == "rsa" and not role.no_store:
@@ -179,7 +181,7 @@ async def _issue_certificate(
     data, store = await engine.follow(by.signer.private, made)
     if secret is not None:
         secret.internal["serial_number"] = data["serial_number"]
-    response = await (_stored(engine, data, store) if lease is None else lease.settle(data, store))
+    response = await (_store_and_respond(engine, data, store) if lease is None else lease.settle(data, store))
     response.warnings += found.warnings
     return response
 
@@ -201,7 +203,9 @@ def _build_response_data(
         block = keypair.key_block(key, request.get("private_key_format"))
         public, verbatim = keypair.public_beside(key, block), None
         yield
-    made, store = yield from certify(by, role, allowed, public, (request.get("role", ""), _caller(request)), verbatim)
+    made, store = yield from certify(
+        by, role, allowed, public, (request.get("role", ""), _get_display_name(request)), verbatim
+    )
     yield
     chain = texts_of(by.way, without_roots=request.get("remove_roots_from_chain", False))
     data = certificate_data(made, by.issuer.text, chain, form)
@@ -212,13 +216,13 @@ def _build_response_data(
     return data, store
 
 
-def _not_believed(way: Sequence[OpenIssuer], hosts: Sequence[str]) -> list[str]:
+def _list_constraint_warnings(way: Sequence[OpenIssuer], hosts: Sequence[str]) -> list[str]:
     """Return a warning for each host that violates the name constraints of a CA in the chain."""
     found = dict.fromkeys(host for each in way for host in each.subtrees.outside(hosts))
     return [f"clients will refuse {host}: it is outside of the name constraints of the issuer" for host in found]
 
 
-async def _stored(engine: PKIEngine, data: dict[str, Any], store: Write | None) -> Response:
+async def _store_and_respond(engine: PKIEngine, data: dict[str, Any], store: Write | None) -> Response:
     """Store the certificate if required, then return the response."""
     if store is not None:
         with engine.view.transaction() as tx:
@@ -227,11 +231,11 @@ async def _stored(engine: PKIEngine, data: dict[str, Any], store: Write | None) 
     return Response(data=data)
 
 
-def _caller(request: Request) -> str:
+def _get_display_name(request: Request) -> str:
     return "" if request.auth is None else request.auth.display_name
 
 
-def _forecast(found: Allowed | tuple[Refusal, ...]) -> Response:
+def _describe_dry_run(found: Allowed | tuple[Refusal, ...]) -> Response:
     """Build the response to a dry run: what would be issued, or each rejection with its rule."""
     if not isinstance(found, Allowed):
         refusals = [{"error": refusal.text, "rule": refusal.rule} for refusal in found[:REFUSALS_MAX]]
@@ -273,14 +277,14 @@ _ROLE_IN_BODY: Final[dict[str, Field]] = {"role": Text("A role, if the caller ma
 _ISSUER: Final[dict[str, Field]] = {"issuer_ref": Text("The issuer that signs: `default`, its id or its name.")}
 
 
-def _writes(engine: PKIEngine, names: Mapping[str, str]) -> bool:
+def _is_write(engine: PKIEngine, names: Mapping[str, str]) -> bool:
     """Return whether issuing with the URL's role writes a certificate or a lease to the store."""
     name = names.get("role", "")
     role = ROLES.get(engine.view, name) if name else Role()
     return role is not None and (role.generate_lease or not role.no_store)
 
 
-def _paths() -> Iterator[Path]:
+def _build_paths() -> Iterator[Path]:
     """Yield each path twice: once for the role's issuer, and once with an issuer in the URL."""
     for prefix, more in (("", {}), ("issuer/{issuer_ref}/", _ISSUER)):
         yield Path(
@@ -288,7 +292,7 @@ def _paths() -> Iterator[Path]:
             fields={**_ISSUE, **more},
             update=issue,
             where=Where.ANY,
-            writes=_writes,
+            writes=_is_write,
             help="Make a key and a certificate.",
         )
         yield Path(
@@ -296,7 +300,7 @@ def _paths() -> Iterator[Path]:
             fields={**_SIGN, **more},
             update=sign_csr,
             where=Where.ANY,
-            writes=_writes,
+            writes=_is_write,
             help="Sign a CSR.",
         )
         for pattern, role in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
@@ -305,9 +309,9 @@ def _paths() -> Iterator[Path]:
                 fields={**_VERBATIM, **role, **more},
                 update=sign_verbatim,
                 where=Where.ANY,
-                writes=_writes,
+                writes=_is_write,
                 help="Sign a CSR as it is.",
             )
 
 
-PATHS = tuple(_paths())
+PATHS = tuple(_build_paths())

@@ -77,11 +77,11 @@ def make(kind: KeyKind) -> Private:
 
 def family(key: object) -> str:
     """Return `rsa`, `ec` or `ed25519` for a key, or "" for any other type."""
-    return _family_of(type(key))  # type: ignore[arg-type]  # a class can be hashed
+    return _classify_key_class(type(key))  # type: ignore[arg-type]  # a class can be hashed
 
 
 @cache
-def _family_of(kind: Any) -> str:
+def _classify_key_class(kind: Any) -> str:
     """Return the family of a key class. Cached, because checks against the library's abstract classes are slow."""
     return next((name for name, classes in _CLASSES.items() if issubclass(kind, classes)), "")
 
@@ -110,21 +110,21 @@ def public_beside(key: Private, written: Block) -> bytes:
     """Return the SubjectPublicKeyInfo of a private key. For EC, reuse the point at the end of its encoding."""
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         return public_der(key.public_key())
-    start, size = _before_point(key.key_size)
+    start, size = _compute_point_prefix(key.key_size)
     return start + written.der[-size:]
 
 
 def public_as_written(key: Public, kind: KeyKind, written: bytes) -> bytes:
     """Return the canonical SubjectPublicKeyInfo of a key parsed from `written`, reusing those bytes if possible."""
     if kind.type == "ec":
-        start, size = _before_point(kind.bits)
+        start, size = _compute_point_prefix(kind.bits)
         if len(written) == len(start) + size and written.startswith(start + _UNCOMPRESSED):
             return written
     return public_der(key)
 
 
 @cache
-def _before_point(bits: int) -> tuple[bytes, int]:
+def _compute_point_prefix(bits: int) -> tuple[bytes, int]:
     """Return the SubjectPublicKeyInfo bytes that precede a curve's point, and the size of the point."""
     size = 1 + 2 * ((bits + 7) // 8)  # SEC 1, section 2.3.3
     return public_der(ec.derive_private_key(1, CURVES[bits]).public_key())[:-size], size

@@ -45,7 +45,7 @@ def found_key(engine: PKIEngine, reference: str) -> tuple[str, OpenKey]:
     return name, key
 
 
-def _shown(engine: PKIEngine, name: str, key: OpenKey) -> dict[str, Any]:
+def _describe_key(engine: PKIEngine, name: str, key: OpenKey) -> dict[str, Any]:
     kind = keypair.kind_of(key.private)
     return {"key_id": name, "key_name": engine.keys().names.get(name, ""), "key_type": kind.type}
 
@@ -107,7 +107,7 @@ async def read(engine: PKIEngine, request: Request) -> Response | None:
     name, key = found_key(engine, request.fields["key_ref"])
     public: Any = key.private.public_key()
     identifier = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")
-    return Response(data={**_shown(engine, name, key), "subject_key_id": identifier})
+    return Response(data={**_describe_key(engine, name, key), "subject_key_id": identifier})
 
 
 async def rename(engine: PKIEngine, request: Request) -> Response | None:
@@ -117,7 +117,7 @@ async def rename(engine: PKIEngine, request: Request) -> Response | None:
         if request.has("key_name"):
             put_name(tx, KEY_DIRECTORY, name, request.fields["key_name"])
     await tx.commit()
-    return Response(data=_shown(engine, name, key))
+    return Response(data=_describe_key(engine, name, key))
 
 
 async def delete(engine: PKIEngine, request: Request) -> Response | None:

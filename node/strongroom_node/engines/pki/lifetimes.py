@@ -83,9 +83,9 @@ def shown_moment(seconds: int) -> str:
 def lifetime(role: Role, wish: Wish, limits: Limits, now: int) -> Lifetime:
     """Compute the validity period of a certificate. Raises Refused."""
     begins, backdating = _choose_not_before(role, wish, now)
-    ends, warnings = _end(role, wish, limits, now)
+    ends, warnings = _choose_not_after(role, wish, limits, now)
     if limits.issuer_ends is not None:
-        ends = _within_issuer(ends, limits.issuer_ends, limits.behavior, now)
+        ends = _limit_to_issuer_expiry(ends, limits.issuer_ends, limits.behavior, now)
     if role.not_after_bound not in NOT_AFTER_BOUNDS and ends > read_moment(role.not_after_bound, "not_after_bound"):
         raise Refused(
             f"not_after_bound is set to {role.not_after_bound}. Cannot satisfy request as that would result in "
@@ -124,7 +124,7 @@ def _choose_not_before(role: Role, wish: Wish, now: int) -> tuple[int, tuple[str
     return begins, ()
 
 
-def _end(role: Role, wish: Wish, limits: Limits, now: int) -> tuple[int, tuple[str, ...]]:
+def _choose_not_after(role: Role, wish: Wish, limits: Limits, now: int) -> tuple[int, tuple[str, ...]]:
     if wish.not_after and not role.not_after and role.not_after_bound == "forbid":
         raise Refused(
             "not_after_bound is set to forbid. not_after cannot be provided.",
@@ -140,7 +140,7 @@ def _end(role: Role, wish: Wish, limits: Limits, now: int) -> tuple[int, tuple[s
     ttl, longest = wish.ttl or role.ttl or limits.ttl_default, role.max_ttl or limits.ttl_max
     warnings: tuple[str, ...] = ()
     if ttl > longest:
-        warnings, ttl = _shortened(ttl, longest), longest
+        warnings, ttl = _format_ttl_warning(ttl, longest), longest
     if not fixed:
         return now + ttl, warnings
     if role.not_after_bound == "ttl-limited" and not role.not_after and ends > now + ttl:
@@ -153,13 +153,13 @@ def _end(role: Role, wish: Wish, limits: Limits, now: int) -> tuple[int, tuple[s
 
 
 @lru_cache(maxsize=_WARNINGS_MAX)
-def _shortened(ttl: int, longest: int) -> tuple[str, ...]:
+def _format_ttl_warning(ttl: int, longest: int) -> tuple[str, ...]:
     """Format the warning for a capped TTL. Cached: a role with only `max_ttl` causes it on nearly every request."""
     shown = f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(longest)}"'
     return (f"{shown}, so maxTTL is being used",)
 
 
-def _within_issuer(ends: int, issuer_ends: int, behavior: str, now: int) -> int:
+def _limit_to_issuer_expiry(ends: int, issuer_ends: int, behavior: str, now: int) -> int:
     if issuer_ends <= now:
         raise Refused(
             f"cannot satisfy request, as the CA certificate has expired at {shown_moment(issuer_ends)}",

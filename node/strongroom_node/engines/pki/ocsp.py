@@ -55,36 +55,36 @@ class Kept(NamedTuple):
     answer: bytes
 
 
-def _refused(status: ocsp.OCSPResponseStatus) -> Response:
+def _build_error_response(status: ocsp.OCSPResponseStatus) -> Response:
     answer = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
     return Response(raw=Answer(_STATUS[status], answer, TYPE))
 
 
 async def answer_post(engine: PKIEngine, request: Request) -> Response | None:
     """Handle an OCSP request in a POST body."""
-    return await _answer(engine, request.body)
+    return await _handle_request(engine, request.body)
 
 
 async def answer_get(engine: PKIEngine, request: Request) -> Response | None:
     """Handle a base64 OCSP request in the URL."""
     try:
-        return await _answer(engine, decode_base64(request.fields["req"]))
+        return await _handle_request(engine, decode_base64(request.fields["req"]))
     except Base64Invalid:
-        return _refused(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
+        return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
 
 
-async def _answer(engine: PKIEngine, raw: bytes) -> Response:
+async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
     config, now = engine.list_config(), engine.now()
     if config.ocsp_disable:
-        return _refused(ocsp.OCSPResponseStatus.UNAUTHORIZED)
+        return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
     try:
         asked = ocsp.load_der_ocsp_request(raw if len(raw) <= REQUEST_BYTES_MAX else b"")
         nonce = _read_nonce(asked)
-        issuer = _issuer_of(engine, asked)
+        issuer = _find_issuer(engine, asked)
     except (*UNREADABLE, NotImplementedError):
-        return _refused(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
+        return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
     if issuer is None or asked.serial_number < 0:  # the library cannot encode a negative serial number
-        return _refused(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative
+        return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative
     known = engine.view.get_checked(REVOKED + serial_key(asked.serial_number), records.decode_revoked)
     if known is not None and known.authority != issuer.authority:
         known = None
@@ -94,8 +94,8 @@ async def _answer(engine: PKIEngine, raw: bytes) -> Response:
     expiry = int(parse_duration(config.ocsp_expiry))
     lister = find_lister(engine, issuer.authority, "ocsp-signing")
     if lister is None:
-        return _refused(ocsp.OCSPResponseStatus.UNAUTHORIZED)
-    answer = await engine.run(lister.signer.private, _signed, asked, nonce, known, lister, issuer, now, expiry)
+        return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
+    answer = await engine.run(lister.signer.private, _sign_response, asked, nonce, known, lister, issuer, now, expiry)
     if nonce is None:
         if len(engine.answers) >= KEPT_MAX:
             engine.answers.clear()
@@ -111,7 +111,7 @@ def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
     return nonce
 
 
-def _issuer_of(engine: PKIEngine, asked: ocsp.OCSPRequest) -> OpenIssuer | None:
+def _find_issuer(engine: PKIEngine, asked: ocsp.OCSPRequest) -> OpenIssuer | None:
     """Find the issuer that matches the request's issuer name hash and issuer key hash."""
     for name in engine.issuers().names:
         issuer = engine.issuer(name)
@@ -120,7 +120,7 @@ def _issuer_of(engine: PKIEngine, asked: ocsp.OCSPRequest) -> OpenIssuer | None:
     return None
 
 
-def _signed(
+def _sign_response(
     asked: ocsp.OCSPRequest,
     nonce: x509.OCSPNonce | None,
     known: Revoked | None,

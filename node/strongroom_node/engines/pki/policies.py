@@ -32,7 +32,7 @@ class Policies(Field):
             if isinstance(value, str) and value.lstrip().startswith("["):
                 value = msgspec.json.decode(value)
             if isinstance(value, list):
-                value = [_written(item) if isinstance(item, dict) else item for item in value]
+                value = [_encode_policy(item) if isinstance(item, dict) else item for item in value]
         except (msgspec.MsgspecError, RecursionError) as error:
             raise FieldInvalid(f"expected OIDs, or objects with oid, notice and cps: {error}") from None
         return _LIST.coerce(value)
@@ -41,7 +41,7 @@ class Policies(Field):
 _LIST: Final = StringList()
 
 
-def _written(item: dict[str, Any]) -> str:
+def _encode_policy(item: dict[str, Any]) -> str:
     return msgspec.json.encode(msgspec.convert(item, Policy)).decode()
 
 

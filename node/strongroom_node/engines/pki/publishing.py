@@ -93,11 +93,11 @@ def pieces(engine: PKIEngine, authority: str, head: ListHead) -> Iterable[bytes]
     yield head.opening
     if not head.is_disabled:
         for key, size in head.parts:
-            yield _part(engine, authority, key)[:size]
+            yield _read_part(engine, authority, key)[:size]
     yield head.closing
 
 
-def _part(engine: PKIEngine, authority: str, key: str) -> bytes:
+def _read_part(engine: PKIEngine, authority: str, key: str) -> bytes:
     return engine.view.get(f"{LISTS}{authority}/part/{key}") or b""
 
 
@@ -147,29 +147,29 @@ async def publish(engine: PKIEngine, authority: str) -> None:
     if lister is None:
         raise BadRequest(f"{NO_SIGNER}: {authority}")
     conflicts = 0
-    while not (is_whole := await _publish(engine, authority, lister)):
+    while not (is_whole := await _try_rebuild_crl(engine, authority, lister)):
         conflicts += is_whole is None
         if conflicts == _CONFLICTS_MAX:
             raise Unavailable("other revocation lists were made at the same time, again and again; try again later")
 
 
-async def _publish(engine: PKIEngine, authority: str, lister: Lister) -> bool | None:
+async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: Lister) -> bool | None:
     """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
     folder, config, now = f"{LISTS}{authority}/", engine.list_config(), engine.now()
     before = head_of(engine, authority)
     waiting = [] if config.disable else engine.view.walk(folder + "new", limit=NEW_MAX)
-    taken = _of_first_weeks(waiting)
-    changed, sizes = _grown(engine, authority, before, taken)
-    over = _over(before) - {name.partition("/")[0] for name in taken}
+    taken = _select_first_weeks(waiting)
+    changed, sizes = _append_entries(engine, authority, before, taken)
+    over = _find_expired_weeks(before) - {name.partition("/")[0] for name in taken}
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in over)
-    number = _next_number(engine, authority, before)
+    number = _compute_next_crl_number(engine, authority, before)
     ends = now + int(parse_duration(config.expiry))
     frame = await engine.run(lister.signer.private, make_frame, lister.signer, lister.way, number, (now, ends))
     length = 0 if config.disable else sum(size for _, size in parts)
     signing = Signing(lister.signer, lister.way)
     signing.update(opening(frame, length))
     for at, (key, size) in enumerate(() if config.disable else parts):
-        signing.update((changed.get(key) or _part(engine, authority, key))[:size])
+        signing.update((changed.get(key) or _read_part(engine, authority, key))[:size])
         if at % _PARTS_A_TURN == _PARTS_A_TURN - 1:
             await asyncio.sleep(0)
     signing.update(frame.after)
@@ -197,19 +197,19 @@ async def _publish(engine: PKIEngine, authority: str, lister: Lister) -> bool | 
     return len(taken) == len(waiting) < NEW_MAX
 
 
-def _of_first_weeks(names: list[str]) -> list[str]:
+def _select_first_weeks(names: list[str]) -> list[str]:
     """Select the pending entries of the first `WEEKS_MAX` weeks. `names` is sorted by week."""
     weeks = list(dict.fromkeys(name.partition("/")[0] for name in names))
     return names if len(weeks) <= WEEKS_MAX else [name for name in names if name < weeks[WEEKS_MAX]]
 
 
-def _next_number(engine: PKIEngine, authority: str, head: ListHead | None) -> int:
+def _compute_next_crl_number(engine: PKIEngine, authority: str, head: ListHead | None) -> int:
     """Return the next CRL number. Complete and delta CRLs share one sequence (RFC 5280, section 5.2.3)."""
     delta = delta_of(engine, authority)
     return 1 + max(0 if head is None else head.number, 0 if delta is None else delta.number)
 
 
-def _over(head: ListHead | None) -> set[str]:
+def _find_expired_weeks(head: ListHead | None) -> set[str]:
     """Return the weeks that had already passed when the last CRL was built.
 
     An entry must remain until it has appeared on a CRL issued after its certificate expired (RFC 5280, section 3.3).
@@ -221,7 +221,7 @@ def _over(head: ListHead | None) -> set[str]:
     return {week for week in weeks if (int(week, 16) + 1) * WEEK_SECONDS <= head.made}
 
 
-def _grown(
+def _append_entries(
     engine: PKIEngine, authority: str, head: ListHead | None, taken: list[str]
 ) -> tuple[dict[str, bytes], dict[str, int]]:
     """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
@@ -238,7 +238,7 @@ def _grown(
             last[week] += 1
             key = f"{week}/{last[week]:04x}"
         if key not in grown:
-            grown[key] = bytearray(_part(engine, authority, key)[: sizes.get(key, 0)])
+            grown[key] = bytearray(_read_part(engine, authority, key)[: sizes.get(key, 0)])
         grown[key] += engine.view.get(f"{LISTS}{authority}/new/{name}") or b""
         sizes[key] = len(grown[key])
     return {key: bytes(content) for key, content in grown.items()}, sizes
@@ -253,7 +253,7 @@ async def publish_delta(engine: PKIEngine, authority: str) -> None:
         if head is None or lister is None or len(names) >= DELTA_ENTRIES_MAX:
             await publish(engine, authority)
             return
-        number = _next_number(engine, authority, head)
+        number = _compute_next_crl_number(engine, authority, head)
         entries = tuple(engine.view.get(f"{folder}new/{name}") or b"" for name in names)
         validity = now, now + int(parse_duration(engine.list_config().expiry))
         delta = await engine.run(lister.signer.private, _sign_delta, lister, head.number, number, validity, entries)

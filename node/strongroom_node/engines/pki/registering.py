@@ -217,7 +217,7 @@ async def verify_signatures(
     certificates = {issuer_id: issuer.certificate for issuer_id, issuer in issuers.items()}
     certificates |= {key: added[key] for key, is_new in _match_existing(issuers, added).items() if is_new}
     verified: Verified = {}
-    await engine.system.run_long(find_chains, certificates, _stored_chains(issuers), verified)
+    await engine.system.run_long(find_chains, certificates, _collect_stored_chains(issuers), verified)
     return verified
 
 
@@ -225,13 +225,13 @@ def update_chains(tx: Transaction, verified: Verified) -> None:
     """Update the chains of all issuers after some were added or removed."""
     issuers = _open_issuers(tx)
     certificates = {issuer_id: issuer.certificate for issuer_id, issuer in issuers.items()}
-    for issuer_id, chain in find_chains(certificates, _stored_chains(issuers), verified).items():
+    for issuer_id, chain in find_chains(certificates, _collect_stored_chains(issuers), verified).items():
         stored = issuers[issuer_id].stored
         if stored.chain != chain:
             put_issuer(tx, issuer_id, msgspec.structs.replace(stored, chain=chain))
 
 
-def _stored_chains(issuers: Mapping[str, OpenIssuer]) -> dict[str, tuple[str, ...]]:
+def _collect_stored_chains(issuers: Mapping[str, OpenIssuer]) -> dict[str, tuple[str, ...]]:
     """Return the chains by id. An issuer that is being added has none yet."""
     return {issuer_id: issuer.stored.chain for issuer_id, issuer in issuers.items() if issuer.stored.chain}
 

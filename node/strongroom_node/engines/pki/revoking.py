@@ -153,28 +153,28 @@ async def revoke_certificate(
             if ends < now and not config.allow_expired_cert_revocation:
                 return Response(warnings=[_HAS_ENDED.format(serial_text(certificate.serial_number))])
             known = Revoked(authority=signer.authority, time=now, ends=ends, issuer=issuer, reason=reason)
-            _note(tx, certificate.serial_number, known)
+            _record_revocation(tx, certificate.serial_number, known)
             if tx.get(CERTIFICATES + serial) is None:
                 put_certificate(tx, entries_of(issued(certificate), issuer, names_of(certificate)))
         elif known.authority != signer.authority:
             raise BadRequest(_SAME_NUMBER)
     await tx.commit()
     response = Response(data={**revocation(known), "state": "revoked"})
-    if not await _is_listed(engine, signer.authority, ends, serial):
+    if not await _ensure_on_crl(engine, signer.authority, ends, serial):
         response.warn(_NO_LIST)
     if not has_crl_sign(signer.certificate):
         response.warn(NO_CRL_SIGN.format(signer_id))
     return response
 
 
-def _note(tx: Transaction, number: int, known: Revoked) -> None:
+def _record_revocation(tx: Transaction, number: int, known: Revoked) -> None:
     """Store a revocation under its serial number, and as a pending entry for the next CRL."""
     serial = serial_key(number)
     tx.put(REVOKED + serial, records.encode(known))
     put_new(tx, known.authority, known.ends, serial, entry(number, known.time, known.reason))
 
 
-async def _is_listed(engine: PKIEngine, authority: str, ends: int, serial: str) -> bool:
+async def _ensure_on_crl(engine: PKIEngine, authority: str, ends: int, serial: str) -> bool:
     """Wait until a CRL lists the entry, unless `auto_rebuild` is set. Return False if no issuer may sign the CRL.
 
     This also runs for a repeated revocation: the first request may have failed, or its node may have stopped, before
@@ -204,14 +204,14 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
         if not issuer.stored.revoked:
             usage = tuple(each for each in issuer.stored.usage if each != ISSUING)
             put_issuer(tx, name, msgspec.structs.replace(issuer.stored, revoked=revoked, usage=usage))
-        above, warnings = _note_above(tx, issuer, revoked)
+        above, warnings = _revoke_with_parent(tx, issuer, revoked)
     await tx.commit()
     if above:
-        await _is_listed(engine, above, issuer.ends, serial_key(issuer.certificate.serial_number))
+        await _ensure_on_crl(engine, above, issuer.ends, serial_key(issuer.certificate.serial_number))
     return Response(data=describe_issuer(engine, name), warnings=warnings)
 
 
-def _note_above(tx: Transaction, issuer: OpenIssuer, now: int) -> tuple[str, list[str]]:
+def _revoke_with_parent(tx: Transaction, issuer: OpenIssuer, now: int) -> tuple[str, list[str]]:
     """Record an issuer's revocation with its parent CA. Return that CA's ID ("" if not possible) and warnings."""
     if len(issuer.stored.chain) < 2:
         return "", ["The authority that signed this issuer is not here: ask it to revoke the certificate."]
@@ -219,7 +219,7 @@ def _note_above(tx: Transaction, issuer: OpenIssuer, now: int) -> tuple[str, lis
     authority = open_issuer(tx, signer).authority
     before = tx.get_checked(REVOKED + serial_key(serial), records.decode_revoked)
     if before is None:
-        _note(tx, serial, Revoked(authority=authority, time=now, ends=issuer.ends, issuer=signer))
+        _record_revocation(tx, serial, Revoked(authority=authority, time=now, ends=issuer.ends, issuer=signer))
     elif before.authority != authority:
         return "", [_SAME_NUMBER]
     return authority, []

@@ -34,7 +34,7 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Create or replace a role, or with PATCH update only the fields provided."""
     role = await ROLES.change(engine, request, _apply_request)
     response = Response(data=describe_role(role))
-    _warn(engine, role, response)
+    _add_role_warnings(engine, role, response)
     return response
 
 
@@ -61,7 +61,7 @@ def _apply_request(before: Role | None, request: Request) -> Role:
     return validate_role(updated(role, request, **changes))
 
 
-def _warn(engine: PKIEngine, role: Role, response: Response) -> None:
+def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> None:
     if engine.issuers().find(role.issuer_ref) is None:
         response.warn(
             "Issuing Certificate was set to default, but no default issuing certificate (configurable at "
@@ -86,7 +86,7 @@ def validate_role(role: Role) -> Role:
         read_oid(text)
     for text in role.policy_identifiers:
         read_policy(text)
-    _check_others(role)
+    _check_other_sans(role)
     _check_times(role)
     if any(len(country) != 2 for country in role.country):
         raise BadRequest("country has codes of two letters, such as DE")
@@ -97,12 +97,12 @@ def validate_role(role: Role) -> Role:
         signature_bits=hash_bits if hash_bits == 0 or hash_bits in HASHES else wanted_hash_bits(kind.type, hash_bits),
         generate_lease=role.generate_lease and not role.no_store,
         issuer_ref=role.issuer_ref or "default",
-        cn_validations=_validations(role.cn_validations),
+        cn_validations=_parse_cn_validations(role.cn_validations),
         allowed_ip_sans_cidr=parse_blocks(role.allowed_ip_sans_cidr),
     )
 
 
-def _check_others(role: Role) -> None:
+def _check_other_sans(role: Role) -> None:
     if role.allowed_other_sans == ("*",):
         return
     try:
@@ -126,7 +126,7 @@ def _check_times(role: Role) -> None:
         raise BadRequest(refused.refusal.text) from None
 
 
-def _validations(given: tuple[str, ...]) -> tuple[str, ...]:
+def _parse_cn_validations(given: tuple[str, ...]) -> tuple[str, ...]:
     kinds = tuple(kind.lower() for kind in given) or ("email", "hostname")
     if strange := [kind for kind in kinds if kind not in {"email", "hostname", "disabled"}]:
         raise BadRequest(f"cn_validations value incorrect: unknown type: `{strange[0][:64]}`")

@@ -31,25 +31,25 @@ SUCCESSORS_MAX: Final = 100
 
 async def list_certificates(engine: PKIEngine, request: Request) -> Response | None:
     """List the serial numbers of all stored certificates."""
-    return _serials(engine, request, CERTIFICATES, LIST_MAX)
+    return _list_serials(engine, request, CERTIFICATES, LIST_MAX)
 
 
 async def list_revoked(engine: PKIEngine, request: Request) -> Response | None:
     """List the serial numbers of revoked certificates."""
-    return _serials(engine, request, REVOKED, LIST_MAX)
+    return _list_serials(engine, request, REVOKED, LIST_MAX)
 
 
 async def list_details(engine: PKIEngine, request: Request) -> Response | None:
     """List the stored certificates like `certs`, with the details of each."""
-    response = _serials(engine, request, CERTIFICATES, DETAILS_MAX)
+    response = _list_serials(engine, request, CERTIFICATES, DETAILS_MAX)
     serials = [] if response is None or response.data is None else response.data.get("keys", [])
-    details = {text: _described(engine, serial_key(read_serial(text) or 0)) for text in serials}
+    details = {text: _load_details(engine, serial_key(read_serial(text) or 0)) for text in serials}
     if response is not None and details:
         response.data = {"keys": serials, "key_info": {text: found for text, found in details.items() if found}}
     return response
 
 
-def _serials(engine: PKIEngine, request: Request, folder: str, most: int) -> Response | None:
+def _list_serials(engine: PKIEngine, request: Request, folder: str, most: int) -> Response | None:
     after, limit = request.page
     start = read_serial(after) if after else None
     if after and start is None:
@@ -64,15 +64,17 @@ def _serials(engine: PKIEngine, request: Request, folder: str, most: int) -> Res
     return response
 
 
-def _described(engine: PKIEngine, serial: str) -> dict[str, Any] | None:
+def _load_details(engine: PKIEngine, serial: str) -> dict[str, Any] | None:
     packed = engine.view.get(CERTIFICATES + serial)
     if packed is None:
         return None
     stored = records.decode_certificate(packed)
-    return _shown(engine, serial, stored, Certificate(stored.certificate))
+    return _describe_certificate(engine, serial, stored, Certificate(stored.certificate))
 
 
-def _shown(engine: PKIEngine, serial: str, stored: records.Certificate, certificate: Certificate) -> dict[str, Any]:
+def _describe_certificate(
+    engine: PKIEngine, serial: str, stored: records.Certificate, certificate: Certificate
+) -> dict[str, Any]:
     return {
         "common_name": certificate.subject.get(x509.NameOID.COMMON_NAME),
         "names": names_of(certificate),
@@ -91,11 +93,11 @@ def _shown(engine: PKIEngine, serial: str, stored: records.Certificate, certific
 async def search(engine: PKIEngine, request: Request) -> Response | None:
     """Return a page of matching certificates. If the search is incomplete, `after` is the cursor to continue from."""
     now, limit = engine.now(), min(max(1, request.get("limit")), DETAILS_MAX)
-    until = _moment(request, "ends_before")
+    until = _parse_time_field(request, "ends_before")
     issuer = engine.find_issuer(request.fields["issuer"]) if request.has("issuer") else ""
     found: dict[str, dict[str, Any]] = {}
     last, seen, latest = "", set[str](), dict[str, list[str]]()
-    for number, cursor in enumerate(_places(engine, request, now)):
+    for number, cursor in enumerate(_scan_index(engine, request, now)):
         if len(found) == limit or number == DETAILS_MAX:
             break
         last, serial = cursor, cursor.rpartition("/")[2]
@@ -115,13 +117,13 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
             continue
         if request.get("unreplaced", False) and _is_replaced(engine, certificate, ends, latest):
             continue
-        found[serial_text(int(serial, 16))] = _shown(engine, serial, stored, certificate)
+        found[serial_text(int(serial, 16))] = _describe_certificate(engine, serial, stored, certificate)
     else:
         last = ""
     return Response(data={"keys": list(found), "key_info": found, "after": last})
 
 
-def _moment(request: Request, field: str) -> int:
+def _parse_time_field(request: Request, field: str) -> int:
     """Parse an RFC 3339 query field into Unix seconds, or 0 if it is absent. Raises BadRequest."""
     text = str(request.get(field, ""))
     try:
@@ -130,7 +132,7 @@ def _moment(request: Request, field: str) -> int:
         raise BadRequest(refused.refusal.text) from None
 
 
-def _places(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
+def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
     """Yield the index keys to scan: those under the requested name, or else those of unexpired certificates.
 
     A certificate can appear several times under a name. Without a name, the keys are ordered by expiry.

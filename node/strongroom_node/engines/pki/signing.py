@@ -66,7 +66,7 @@ class Signer:
 
     def certificate(self, contents: Contents, serial: int, key: bytes, way: SigningWay) -> Steps[Issued]:
         """Build and sign a certificate (RFC 5280, section 4.1) for a key given as a SubjectPublicKeyInfo."""
-        algorithm, _ = self._way(way)
+        algorithm, _ = self._resolve_algorithm(way)
         issuer, key_id = self.encoded
         own_id = b""
         if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in contents.extensions:
@@ -98,20 +98,20 @@ class Signer:
         key = public_der(self.private.public_key())
         fields = (der.integer(0), self.name.public_bytes(), key, der.element(ATTRIBUTES_TAG, attributes))
         body = der.element(der.SEQUENCE, b"".join(fields))
-        return der.element(der.SEQUENCE, body + self._way(way)[0] + der.bits(self.sign(body, way)))
+        return der.element(der.SEQUENCE, body + self._resolve_algorithm(way)[0] + der.bits(self.sign(body, way)))
 
     def sign(self, body: bytes, way: SigningWay) -> bytes:
         """Sign the encoded body of a certificate, CSR or CRL."""
-        return self.private.sign(body, *self._way(way)[1])
+        return self.private.sign(body, *self._resolve_algorithm(way)[1])
 
-    def _way(self, way: SigningWay) -> tuple[bytes, tuple[Any, ...]]:
+    def _resolve_algorithm(self, way: SigningWay) -> tuple[bytes, tuple[Any, ...]]:
         """Return the DER algorithm identifier and the arguments for `sign`. The first call signs a dummy CSR."""
         found = self._ways.get(way)
         if found is None:
             options = signing_options(self.private, way)
             tried = x509.CertificateSigningRequestBuilder(_NOBODY).sign(self.private, **options)
             algorithm = der.part(tried.public_bytes(Encoding.DER), 1)
-            found = self._ways[way] = algorithm, _arguments(self.private, options)
+            found = self._ways[way] = algorithm, _build_sign_arguments(self.private, options)
         return found
 
 
@@ -127,7 +127,7 @@ def signing_options(key: Private, way: SigningWay) -> dict[str, Any]:
     return {"algorithm": chosen, "rsa_padding": padding.PSS(padding.MGF1(chosen), padding.PSS.DIGEST_LENGTH)}
 
 
-def _arguments(key: Private, options: dict[str, Any]) -> tuple[Any, ...]:
+def _build_sign_arguments(key: Private, options: dict[str, Any]) -> tuple[Any, ...]:
     """Convert the result of `signing_options` to the arguments of the key's own `sign` method."""
     if isinstance(key, ed25519.Ed25519PrivateKey):
         return ()

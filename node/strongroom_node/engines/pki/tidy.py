@@ -141,11 +141,11 @@ async def go_on(engine: PKIEngine, seconds: float) -> None:
             before = STATUS.get(tx)
             if before is None or before.state != _RUNNING:
                 return
-            STATUS.put(tx, "", before, _step(tx, before, engine.now(), engine.limits().ttl_max, verified))
+            STATUS.put(tx, "", before, _tidy_page(tx, before, engine.now(), engine.limits().ttl_max, verified))
         await tx.commit()
 
 
-def _step(tx: Transaction, status: Status, now: int, life: int, verified: Verified) -> Status:
+def _tidy_page(tx: Transaction, status: Status, now: int, life: int, verified: Verified) -> Status:
     """Tidy one page of expired records and return the new status. `life` is the maximum certificate TTL."""
     options = status.options
     buffers = [options.safety_buffer] if options.tidy_cert_store else []
@@ -216,7 +216,7 @@ async def tend(engine: PKIEngine) -> None:
 
 async def start(engine: PKIEngine, request: Request) -> Response | None:
     """Start a tidy operation. The response is sent after about a second; the rest runs in the background."""
-    options = _options(Options(), request)
+    options = _update_options(Options(), request)
     if not options.has_target:
         return Response(warnings=[f"No targets to tidy; specify one of {', '.join(TARGETS)}."], status=202)
     if status_of(engine).state == _RUNNING:
@@ -227,7 +227,7 @@ async def start(engine: PKIEngine, request: Request) -> Response | None:
     return Response(warnings=[started, *warn_of_inert_settings(request, options, _INERT)], status=202)
 
 
-def _options(before: Options, request: Request) -> Options:
+def _update_options(before: Options, request: Request) -> Options:
     changes = _read_seconds(request, Options)
     if request.get("tidy_revocation_list", False):
         changes["tidy_revoked_certs"] = True
@@ -255,19 +255,19 @@ async def cancel(engine: PKIEngine, _request: Request) -> Response | None:
         if before is not None:
             STATUS.put(tx, "", before, msgspec.structs.replace(before, state="Cancelled", finished=engine.now()))
     await tx.commit()
-    return Response(data=_shown(engine))
+    return Response(data=_describe_status(engine))
 
 
 async def read_status(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the progress of the latest tidy operation."""
-    return Response(data=_shown(engine))
+    return Response(data=_describe_status(engine))
 
 
-def _shown(engine: PKIEngine) -> dict[str, Any]:
+def _describe_status(engine: PKIEngine) -> dict[str, Any]:
     """Describe the tidy status. Options and counts are null until the first operation."""
     status = status_of(engine)
     data = {
-        **_shown_options(status.options),
+        **_describe_options(status.options),
         "acme_account_deleted_count": status.accounts_removed,
         "acme_account_revoked_count": 0,
         "acme_orders_deleted_count": 0,
@@ -290,14 +290,14 @@ def _shown(engine: PKIEngine) -> dict[str, Any]:
     return {**data, **absent, "state": status.state, "internal_backend_uuid": engine.mount.uuid}
 
 
-def _shown_options(options: Options) -> dict[str, Any]:
+def _describe_options(options: Options) -> dict[str, Any]:
     data = msgspec.structs.asdict(options) | dict.fromkeys(_ENTERPRISE_TARGETS, False)
     return {**data, "revoked_safety_buffer": options.revoked_safety_buffer or options.safety_buffer}
 
 
-def _shown_automatic(wanted: Automatic) -> dict[str, Any]:
+def _describe_auto_tidy(wanted: Automatic) -> dict[str, Any]:
     return {
-        **_shown_options(wanted.options),
+        **_describe_options(wanted.options),
         "enabled": wanted.enabled,
         "interval_duration": wanted.interval_duration,
         "min_startup_backoff_duration": wanted.min_startup_backoff_duration,
@@ -307,19 +307,21 @@ def _shown_automatic(wanted: Automatic) -> dict[str, Any]:
 
 async def read_automatic(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the auto-tidy configuration."""
-    return Response(data=_shown_automatic(automatic(engine)))
+    return Response(data=_describe_auto_tidy(automatic(engine)))
 
 
 async def write_automatic(engine: PKIEngine, request: Request) -> Response | None:
     """Update the auto-tidy settings that the request provides."""
-    stored = await AUTOMATIC.change(engine, request, _decide)
+    stored = await AUTOMATIC.change(engine, request, _update_auto_tidy)
     warnings = [text for part in (stored, stored.options) for text in warn_of_inert_settings(request, part, _INERT)]
-    return Response(data=_shown_automatic(stored), warnings=warnings)
+    return Response(data=_describe_auto_tidy(stored), warnings=warnings)
 
 
-def _decide(before: Automatic | None, request: Request) -> Automatic:
+def _update_auto_tidy(before: Automatic | None, request: Request) -> Automatic:
     before = before or Automatic()
-    wanted = updated(before, request, options=_options(before.options, request), **_read_seconds(request, Automatic))
+    wanted = updated(
+        before, request, options=_update_options(before.options, request), **_read_seconds(request, Automatic)
+    )
     if wanted.enabled and not wanted.options.has_target:
         raise BadRequest(
             "Auto-tidy enabled but no tidy operations were requested. Enable at least one tidy operation to be run "

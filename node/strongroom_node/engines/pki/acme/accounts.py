@@ -32,7 +32,7 @@ CONTACTS_MAX: Final = 10
 CONTACT_CHARACTERS_MAX: Final = 254
 
 
-def _shown(call: Call, account: Account, name: str) -> dict[str, Any]:
+def _describe_account(call: Call, account: Account, name: str) -> dict[str, Any]:
     return {"status": account.status, "contact": list(account.contact), "orders": f"{call.base}/orders"} | (
         {"createdAt": shown_moment(account.created)} if name else {}
     )
@@ -46,24 +46,26 @@ async def new_account(call: Call) -> Response:
         if found is None and call.data.get("onlyReturnExisting") is True:
             raise Problem("accountDoesNotExist", "there is no account for this key")
         name = random_base62(ID_CHARACTERS) if found is None else found.decode()
-        account = _make(tx, call, name) if found is None else ACCOUNTS.get(tx, name)
+        account = _create_account(tx, call, name) if found is None else ACCOUNTS.get(tx, name)
         if account is None or account.status != "valid":
             raise Problem("unauthorized", "the account of this key is deactivated or revoked")
         check_eab_policy(call.config, account)
         record_nonce(tx, call)
         tx.put(owner, name.encode())
     await tx.commit()
-    return answer(call, _shown(call, account, name), 201 if found is None else 200, f"{call.base}/account/{name}")
+    return answer(
+        call, _describe_account(call, account, name), 201 if found is None else 200, f"{call.base}/account/{name}"
+    )
 
 
-def _make(tx: Transaction, call: Call, name: str) -> Account:
+def _create_account(tx: Transaction, call: Call, name: str) -> Account:
     account = Account(
         key={field: str(value) for field, value in call.key.as_dict(private=False).items() if field != "kid"},
         thumbprint=call.key.thumbprint(),
         directory=call.directory,
         created=call.engine.now(),
-        contact=_contact(call.data),
-        binding=_use_binding(tx, call, call.data.get("externalAccountBinding")),
+        contact=_parse_contacts(call.data),
+        binding=_consume_binding(tx, call, call.data.get("externalAccountBinding")),
     )
     ACCOUNTS.put(tx, name, None, account)
     if not account.binding:
@@ -72,7 +74,7 @@ def _make(tx: Transaction, call: Call, name: str) -> Account:
     return account
 
 
-def _contact(data: dict[str, Any]) -> tuple[str, ...]:
+def _parse_contacts(data: dict[str, Any]) -> tuple[str, ...]:
     """Validate the contact URLs. They are stored and returned, but never used to send anything."""
     given = data.get("contact") or []
     if not isinstance(given, list) or len(given) > CONTACTS_MAX or not all(isinstance(each, str) for each in given):
@@ -83,7 +85,7 @@ def _contact(data: dict[str, Any]) -> tuple[str, ...]:
     return tuple(given)
 
 
-def _use_binding(tx: Transaction, call: Call, document: Any) -> str:
+def _consume_binding(tx: Transaction, call: Call, document: Any) -> str:
     """Verify and consume a new account's EAB. Return its ID, or "" if none was sent and none is required."""
     if document is None:
         if call.config.eab_policy != "not-required":
@@ -98,7 +100,7 @@ def _use_binding(tx: Transaction, call: Call, document: Any) -> str:
     return str(name)
 
 
-def _change(tx: Transaction, call: Call, **changes: Any) -> Account:
+def _update_account(tx: Transaction, call: Call, **changes: Any) -> Account:
     """Update the caller's account. Raise Problem if it has changed since the request was authenticated."""
     if call.account is None or ACCOUNTS.get(tx, call.account_id) != call.account:
         raise Problem("malformed", "the account has changed meanwhile")
@@ -111,7 +113,7 @@ async def change_account(call: Call) -> Response:
     """Return an account, update its contacts, or permanently deactivate it."""
     if call.account is None or call.request.fields["kid"] != call.account_id:
         raise Problem("unauthorized", "this is another account")
-    changes: dict[str, Any] = {"contact": _contact(call.data)} if "contact" in call.data else {}
+    changes: dict[str, Any] = {"contact": _parse_contacts(call.data)} if "contact" in call.data else {}
     if "status" in call.data:
         if call.data["status"] != "deactivated":
             raise Problem("malformed", "the only status that can be asked for is deactivated")
@@ -119,9 +121,9 @@ async def change_account(call: Call) -> Response:
     account = call.account
     if changes:
         with call.engine.view.transaction() as tx:
-            account = _change(tx, call, **changes)
+            account = _update_account(tx, call, **changes)
         await tx.commit()
-    return answer(call, _shown(call, account, ""))
+    return answer(call, _describe_account(call, account, ""))
 
 
 async def change_key(call: Call) -> Response:
@@ -139,11 +141,11 @@ async def change_key(call: Call) -> Response:
         if tx.get(owner_key(thumbprint, call.directory)) is not None:
             raise Problem("malformed", "the new key has an account already")
         fields = {field: str(value) for field, value in key.as_dict(private=False).items() if field != "kid"}
-        account = _change(tx, call, key=fields, thumbprint=thumbprint)
+        account = _update_account(tx, call, key=fields, thumbprint=thumbprint)
         tx.delete(owner_key(call.account.thumbprint, call.directory))
         tx.put(owner_key(thumbprint, call.directory), call.account_id.encode())
     await tx.commit()
-    return answer(call, _shown(call, account, ""))
+    return answer(call, _describe_account(call, account, ""))
 
 
 # --- external account bindings, managed by operators

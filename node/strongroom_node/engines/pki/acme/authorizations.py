@@ -19,7 +19,7 @@ def kinds_of(authorization: Authorization) -> tuple[str, ...]:
     return ("http-01",) if authorization.identifier.type == "ip" else ("http-01", "dns-01", "tls-alpn-01")
 
 
-def _find(call: Call) -> tuple[str, Authorization]:
+def _load_authorization(call: Call) -> tuple[str, Authorization]:
     name = call.request.fields["auth_id"]
     found = AUTHORIZATIONS.get(call.engine.view, name) if name.isalnum() and name.isascii() else None
     if found is None or found.account != call.account_id:
@@ -29,7 +29,7 @@ def _find(call: Call) -> tuple[str, Authorization]:
     return name, found
 
 
-def _challenge(call: Call, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
+def _describe_challenge(call: Call, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
     was_tried = authorization.tried == kind
     document: dict[str, Any] = {
         "type": kind,
@@ -46,9 +46,9 @@ def _challenge(call: Call, name: str, authorization: Authorization, kind: str) -
 
 async def read_authorization(call: Call) -> Response:
     """Return an authorization, or deactivate it if the payload requests that."""
-    name, found = _find(call)
+    name, found = _load_authorization(call)
     if call.data.get("status") == "deactivated" and found.status in {"pending", "valid"}:
-        found = await _put(call, name, found, status="deactivated")
+        found = await _update_authorization(call, name, found, status="deactivated")
     kinds = (found.tried,) if found.status == "valid" else kinds_of(found)
     return answer(
         call,
@@ -56,13 +56,13 @@ async def read_authorization(call: Call) -> Response:
             "status": found.status,
             "expires": shown_moment(found.expires),
             "identifier": {"type": found.identifier.type, "value": found.identifier.value},
-            "challenges": [_challenge(call, name, found, kind) for kind in kinds],
+            "challenges": [_describe_challenge(call, name, found, kind) for kind in kinds],
             **({"wildcard": True} if found.is_wildcard else {}),
         },
     )
 
 
-async def _put(call: Call, name: str, before: Authorization, **changes: Any) -> Authorization:
+async def _update_authorization(call: Call, name: str, before: Authorization, **changes: Any) -> Authorization:
     after = msgspec.structs.replace(before, **changes)
     with call.engine.view.transaction() as tx:
         if AUTHORIZATIONS.get(tx, name) != before:
@@ -77,7 +77,7 @@ async def answer_challenge(call: Call) -> Response:
 
     If the node stops first, the challenge stays pending, and the client's next request retries the validation.
     """
-    (name, found), kind = _find(call), call.request.fields["challenge_type"]
+    (name, found), kind = _load_authorization(call), call.request.fields["challenge_type"]
     if kind not in kinds_of(found):
         raise Problem("notFound", "the authorization has no such challenge")
     if found.status == "pending":
@@ -90,7 +90,7 @@ async def answer_challenge(call: Call) -> Response:
             if problem.kind == "rateLimited":
                 raise
             changes |= {"status": "invalid", "error": problem.document()}
-        found = await _put(call, name, found, **changes)
-    response = answer(call, _challenge(call, name, found, kind))
+        found = await _update_authorization(call, name, found, **changes)
+    response = answer(call, _describe_challenge(call, name, found, kind))
     response.headers["Link"] += f', <{call.base}/authorization/{name}>;rel="up"'
     return response

@@ -62,7 +62,7 @@ async def validate(kind: str, identifier: Identifier, proof: Proof, config: Conf
                     await _WAYS[kind](identifier.value, proof, config)
             except (Problem, TimeoutError, OSError, ssl.SSLError) as error:
                 if number == TRIES - 1:
-                    raise _reason(error, identifier.value) from None
+                    raise _convert_to_problem(error, identifier.value) from None
                 await asyncio.sleep(PAUSE_SECONDS)
             else:
                 return
@@ -72,7 +72,7 @@ async def validate(kind: str, identifier: Identifier, proof: Proof, config: Conf
             del _running[client]
 
 
-def _reason(error: Exception, name: str) -> Problem:
+def _convert_to_problem(error: Exception, name: str) -> Problem:
     if isinstance(error, Problem):
         return error
     if isinstance(error, ssl.SSLError):
@@ -90,9 +90,9 @@ async def addresses_of(name: str, config: Config) -> list[str]:
     if read_address(name) is not None:
         found: Sequence[str] = [name]
     elif config.dns_resolver:
-        found = [*await _ask_resolver(name, "A", config), *await _ask_resolver(name, "AAAA", config)]
+        found = [*await _query_dns(name, "A", config), *await _query_dns(name, "AAAA", config)]
     else:
-        found = await _ask_system(name)
+        found = await _resolve_with_system(name)
     if not found:
         raise Problem("dns", f"{name} has no address")
     ranges = (config.validation_cidrs, config.challenge_permitted_ip_ranges, config.challenge_excluded_ip_ranges)
@@ -106,7 +106,7 @@ async def addresses_of(name: str, config: Config) -> list[str]:
     return allowed
 
 
-async def _ask_system(name: str) -> list[str]:
+async def _resolve_with_system(name: str) -> list[str]:
     """Resolve a name with the system resolver.
 
     The search list applies only if the absolute name does not exist. Kubernetes would otherwise try it first and
@@ -126,7 +126,7 @@ async def _ask_system(name: str) -> list[str]:
     return []
 
 
-async def _ask_resolver(name: str, kind: str, config: Config) -> list[str]:
+async def _query_dns(name: str, kind: str, config: Config) -> list[str]:
     """Query DNS records of one type and return them as strings. Raise Problem if the query fails."""
     await load("dns.asyncresolver")
     import dns.asyncresolver  # noqa: PLC0415  -- preloaded above; needed only for validation
@@ -148,7 +148,7 @@ async def _ask_resolver(name: str, kind: str, config: Config) -> list[str]:
 
 
 @asynccontextmanager
-async def _connected(
+async def _connect_to_host(
     name: str, port: int, config: Config, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
     """Connect to a checked IP address. The name is not resolved again, which prevents DNS rebinding."""
@@ -161,7 +161,7 @@ async def _connected(
         yield reader, writer
 
 
-def _unverified(protocols: Sequence[str] = ()) -> ssl.SSLContext:
+def _create_unverified_context(protocols: Sequence[str] = ()) -> ssl.SSLContext:
     """Create a TLS context without certificate verification: the applicant has no trusted certificate yet."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -193,11 +193,11 @@ class _Answer:
         self.is_complete = True
 
 
-async def _http(name: str, proof: Proof, config: Config) -> None:
+async def _validate_http_01(name: str, proof: Proof, config: Config) -> None:
     """Check that the web server returns the key authorization at the challenge URL."""
     url = f"http://{f'[{name}]' if ':' in name else name}/.well-known/acme-challenge/{proof.token}"
     for _ in range(REDIRECTS_MAX + 1):
-        status, answer = await _fetch(url, config)
+        status, answer = await _fetch_url(url, config)
         if status // 100 == 3 and answer.location:
             url = urljoin(url, answer.location)
             continue
@@ -209,7 +209,7 @@ async def _http(name: str, proof: Proof, config: Config) -> None:
     raise Problem("connection", f"{name} redirects more than {REDIRECTS_MAX} times")
 
 
-async def _fetch(url: str, config: Config) -> tuple[int, _Answer]:
+async def _fetch_url(url: str, config: Config) -> tuple[int, _Answer]:
     """Fetch a URL over HTTP or HTTPS, on the scheme's default port only."""
     try:
         parts = urlsplit(url)
@@ -220,8 +220,8 @@ async def _fetch(url: str, config: Config) -> tuple[int, _Answer]:
         is_usual, host, path, usual = False, "", b"", 0
     if not is_usual or not host or parts.username is not None or b" " in path:
         raise Problem("connection", "a redirect leads to another port, or is no URL of HTTP")
-    tls = _unverified() if parts.scheme == "https" else None
-    async with _connected(host, usual, config, tls) as (reader, writer):
+    tls = _create_unverified_context() if parts.scheme == "https" else None
+    async with _connect_to_host(host, usual, config, tls) as (reader, writer):
         shown = f"[{host}]" if ":" in host else host
         writer.write(b"GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n" % (path, shown.encode("idna")))
         writer.write(b"User-Agent: Strongroom-ACME\r\nAccept: */*\r\n\r\n")
@@ -240,23 +240,23 @@ async def _fetch(url: str, config: Config) -> tuple[int, _Answer]:
             raise Problem("connection", f"{host} does not answer with HTTP") from None
 
 
-async def _dns(name: str, proof: Proof, config: Config) -> None:
+async def _validate_dns_01(name: str, proof: Proof, config: Config) -> None:
     """Check that a TXT record holds the digest of the key authorization."""
     wanted = encode_base64url(hashlib.sha256(proof.authorization.encode()).digest())
-    if wanted not in await _ask_resolver(f"_acme-challenge.{name}", "TXT", config):
+    if wanted not in await _query_dns(f"_acme-challenge.{name}", "TXT", config):
         raise Problem("incorrectResponse", f"_acme-challenge.{name} has no TXT record with the challenge's text")
 
 
-async def _tls(name: str, proof: Proof, config: Config) -> None:
+async def _validate_tls_alpn_01(name: str, proof: Proof, config: Config) -> None:
     """Check that the certificate served for ALPN `acme-tls/1` holds the digest of the key authorization."""
-    async with _connected(name, TLS_PORT, config, _unverified([_ALPN])) as (_, writer):
+    async with _connect_to_host(name, TLS_PORT, config, _create_unverified_context([_ALPN])) as (_, writer):
         session = writer.get_extra_info("ssl_object")
         shown, protocol = session.getpeercert(binary_form=True), session.selected_alpn_protocol()
-    if protocol != _ALPN or not shown or not _proves(shown, name, proof):
+    if protocol != _ALPN or not shown or not _is_challenge_certificate(shown, name, proof):
         raise Problem("incorrectResponse", f"{name} shows no certificate with the challenge's text")
 
 
-def _proves(der: bytes, name: str, proof: Proof) -> bool:
+def _is_challenge_certificate(der: bytes, name: str, proof: Proof) -> bool:
     try:
         extensions: Any = readable(x509.load_der_x509_certificate(der)).extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -268,4 +268,4 @@ def _proves(der: bytes, name: str, proof: Proof) -> bool:
     return is_right and found.critical and [str(each.value).lower() for each in names] == [name.lower()]
 
 
-_WAYS: Final = {"http-01": _http, "dns-01": _dns, "tls-alpn-01": _tls}
+_WAYS: Final = {"http-01": _validate_http_01, "dns-01": _validate_dns_01, "tls-alpn-01": _validate_tls_alpn_01}

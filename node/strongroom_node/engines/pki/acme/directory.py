@@ -49,15 +49,15 @@ async def read_directory(engine: PKIEngine, request: Request) -> Response | None
 
 async def read_nonce(engine: PKIEngine, request: Request) -> Response | None:
     """Return a new nonce for a GET request."""
-    return _nonce(engine, request, 204)
+    return _build_nonce_response(engine, request, 204)
 
 
 async def head_nonce(engine: PKIEngine, request: Request) -> Response | None:
     """Return a new nonce for a HEAD request."""
-    return _nonce(engine, request, 200)
+    return _build_nonce_response(engine, request, 200)
 
 
-def _nonce(engine: PKIEngine, request: Request, status: int) -> Response:
+def _build_nonce_response(engine: PKIEngine, request: Request, status: int) -> Response:
     base = base_of(engine, directory_of(request))
     headers = {
         "Replay-Nonce": new_nonce(engine),
@@ -70,13 +70,13 @@ def _nonce(engine: PKIEngine, request: Request, status: int) -> Response:
 # --- settings
 
 
-def _shown(config: Config) -> dict[str, Any]:
+def _describe_config(config: Config) -> dict[str, Any]:
     return {**msgspec.structs.asdict(config), "max_ttl": config.effective_max_ttl}
 
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the ACME configuration."""
-    return Response(data=_shown(config_of(engine)))
+    return Response(data=_describe_config(config_of(engine)))
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
@@ -84,14 +84,14 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
     def decide(before: Config | None, asked: Request) -> Config:
         before = before or Config()
-        return _checked(engine, updated(before, asked, max_ttl=int(asked.get("max_ttl", before.max_ttl))))
+        return _validate_config(engine, updated(before, asked, max_ttl=int(asked.get("max_ttl", before.max_ttl))))
 
     config = await CONFIG.change(engine, request, decide)
     with engine.view.transaction() as tx:
         if tx.get(SECRET) is None:
             tx.put(SECRET, random_bytes(32))
     await tx.commit()
-    response = Response(data=_shown(config))
+    response = Response(data=_describe_config(config))
     allowed = {name.lower() for name in engine.mount.config.allowed_response_headers}
     if config.enabled and (missing := [name for name in HEADERS if name.lower() not in allowed]):
         response.warn(
@@ -103,7 +103,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     return response
 
 
-def _checked(engine: PKIEngine, config: Config) -> Config:
+def _validate_config(engine: PKIEngine, config: Config) -> Config:
     """Validate the ACME configuration and return it normalized. Raises BadRequest."""
     if config.eab_policy not in EAB_POLICIES:
         valid = ", ".join(f"'{policy}'" for policy in EAB_POLICIES)
@@ -154,7 +154,7 @@ _CONFIG: Final[dict[str, Field]] = {
 }
 
 
-def _paths() -> Iterator[Path]:
+def _build_paths() -> Iterator[Path]:
     role, issuer = {"role": Text("Name of the role.")}, {"issuer_ref": Text("The issuer: its id or name.")}
     work = {
         "new-order": orders.new_order,
@@ -199,5 +199,5 @@ PATHS = (
     Path("eab", fields=PAGE_FIELDS, list=accounts.list_bindings, help="List external account bindings."),
     Path("eab/{name}", delete=BINDINGS.delete, help="Remove an external account binding."),
     *management.PATHS,
-    *_paths(),
+    *_build_paths(),
 )

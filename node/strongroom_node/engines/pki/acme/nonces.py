@@ -18,7 +18,7 @@ _BODY_BYTES: Final = _TIME_BYTES + _RANDOM_BYTES
 def make_nonce(key: bytes, now: int) -> str:
     """Generate a nonce."""
     body = now.to_bytes(_TIME_BYTES) + random_bytes(_RANDOM_BYTES)
-    return encode_base64url(body + _mac(key, body))
+    return encode_base64url(body + _compute_mac(key, body))
 
 
 def made_at(key: bytes, nonce: str, now: int) -> int | None:
@@ -28,7 +28,7 @@ def made_at(key: bytes, nonce: str, now: int) -> int | None:
     except Base64Invalid:
         return None
     body, mac = raw[:_BODY_BYTES], raw[_BODY_BYTES:]
-    if len(raw) != _BODY_BYTES + _MAC_BYTES or not hmac.compare_digest(mac, _mac(key, body)):
+    if len(raw) != _BODY_BYTES + _MAC_BYTES or not hmac.compare_digest(mac, _compute_mac(key, body)):
         return None
     if encode_base64url(raw) != nonce:  # a non-canonical encoding would bypass replay detection
         return None
@@ -36,5 +36,5 @@ def made_at(key: bytes, nonce: str, now: int) -> int | None:
     return made if now - SECONDS_MAX <= made <= now + SECONDS_MAX else None
 
 
-def _mac(key: bytes, body: bytes) -> bytes:
+def _compute_mac(key: bytes, body: bytes) -> bytes:
     return hmac.digest(key, b"acme nonce" + body, "sha256")[:_MAC_BYTES]

@@ -53,9 +53,9 @@ REQUESTER: Final = "acme:"
 
 async def new_order(call: Call) -> Response:
     """Create an order. Identifiers that the role does not allow are rejected now, before any validation."""
-    identifiers = _identifiers(call.data)
+    identifiers = _parse_identifiers(call.data)
     wish = [str(call.data.get(name) or "") for name in ("notBefore", "notAfter")]
-    await _decide(call, identifiers, Wish(0, *wish), Asked())
+    await _evaluate_order(call, identifiers, Wish(0, *wish), Asked())
     expires = call.engine.now() + ORDER_SECONDS
     names = [random_base62(ID_CHARACTERS) for _ in identifiers]
     quota = "" if call.account is None else select_order_quota(call.account)
@@ -89,10 +89,10 @@ async def new_order(call: Call) -> Response:
             AUTHORIZATIONS.put(tx, name, None, authorization)
             remember_until(tx, f"authorization/{name}", expires)
     await tx.commit()
-    return answer(call, _shown(call, order_id, order), 201, f"{call.base}/order/{order_id}")
+    return answer(call, _describe_order(call, order_id, order), 201, f"{call.base}/order/{order_id}")
 
 
-def _identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
+def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
     given = data.get("identifiers")
     if not isinstance(given, list) or not 0 < len(given) <= IDENTIFIERS_MAX:
         raise Problem("malformed", f"an order has 1 to {IDENTIFIERS_MAX} identifiers")
@@ -108,7 +108,7 @@ def _identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
     return tuple(dict.fromkeys(found))
 
 
-async def _decide(
+async def _evaluate_order(
     call: Call, identifiers: tuple[Identifier, ...], wish: Wish, asked: Asked, problem: str = "rejectedIdentifier"
 ) -> Allowed:
     """Check an order against the directory's role. Raises a Problem of the given type."""
@@ -133,22 +133,24 @@ def _bound_validity(role: Role, wish: Wish, default_ttl: int, call: Call) -> Rol
     changes: dict[str, Any] = {}
     now = call.engine.now()
     if role.not_after:
-        changes["not_after"] = _first(role.not_after, now + call.config.effective_max_ttl)
+        changes["not_after"] = _choose_earlier_time(role.not_after, now + call.config.effective_max_ttl)
     elif wish.not_after and role.not_after_bound == "permit":
         changes["not_after_bound"] = "ttl-limited"
     elif wish.not_after and role.not_after_bound not in NOT_AFTER_BOUNDS:
-        changes["not_after_bound"] = _first(role.not_after_bound, now + min(role.ttl or default_ttl, role.max_ttl))
+        changes["not_after_bound"] = _choose_earlier_time(
+            role.not_after_bound, now + min(role.ttl or default_ttl, role.max_ttl)
+        )
     if wish.not_before and role.not_before_bound == "permit":
         changes |= {"not_before_bound": "duration", "not_before_duration": ORDER_SECONDS}
     return msgspec.structs.replace(role, **changes)
 
 
-def _first(moment: str, other: int) -> str:
+def _choose_earlier_time(moment: str, other: int) -> str:
     """Return the earlier of a role's RFC 3339 timestamp and a Unix time, in RFC 3339."""
     return shown_moment(min(read_moment(moment, "not_after"), other))
 
 
-def _shown(call: Call, name: str, order: Order) -> dict[str, Any]:
+def _describe_order(call: Call, name: str, order: Order) -> dict[str, Any]:
     document: dict[str, Any] = {
         "status": compute_status(call.engine, order),
         "expires": shown_moment(order.expires),
@@ -174,7 +176,7 @@ def compute_status(engine: PKIEngine, order: Order) -> str:
     return "ready" if statuses == {"valid"} else "pending"
 
 
-def _find(call: Call) -> tuple[str, Order]:
+def _load_order(call: Call) -> tuple[str, Order]:
     name = call.request.fields["order_id"]
     order = ORDERS.get(call.engine.view, f"{call.account_id}/{name}") if name.isalnum() and name.isascii() else None
     if order is None:
@@ -184,7 +186,7 @@ def _find(call: Call) -> tuple[str, Order]:
 
 async def read_order(call: Call) -> Response:
     """Return an order with its current status."""
-    return answer(call, _shown(call, *_find(call)))
+    return answer(call, _describe_order(call, *_load_order(call)))
 
 
 async def list_orders(call: Call) -> Response:
@@ -195,15 +197,15 @@ async def list_orders(call: Call) -> Response:
 
 async def finalize(call: Call) -> Response:
     """Issue the certificate for an order whose authorizations are all valid."""
-    name, order = _find(call)
+    name, order = _load_order(call)
     if compute_status(call.engine, order) != "ready":
         raise Problem("orderNotReady", f"the order is {compute_status(call.engine, order)}, not ready")
     wish = Wish(0, order.not_before, order.not_after)
     # The role may have changed since the order was created. Any later rejection is due to the CSR.
-    await _decide(call, order.identifiers, wish, Asked())
+    await _evaluate_order(call, order.identifiers, wish, Asked())
     csr = await _read_csr(call, order)
     asked = Asked(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
-    allowed = await _decide(call, order.identifiers, wish, asked, "badCSR")
+    allowed = await _evaluate_order(call, order.identifiers, wish, asked, "badCSR")
     role_name, role, reference = role_of(call.request, call.engine, call.config)
     by, names = issuing_by(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
     made, store = await call.engine.follow(by.signer.private, certify(by, role, allowed, csr.key, names))
@@ -226,7 +228,7 @@ async def finalize(call: Call) -> Response:
         until = max(account.until, made.ends)
         ACCOUNTS.put(tx, call.account_id, account, msgspec.structs.replace(account, until=until))
     await tx.commit()
-    return answer(call, _shown(call, name, done), location=f"{call.base}/order/{name}")
+    return answer(call, _describe_order(call, name, done), location=f"{call.base}/order/{name}")
 
 
 async def _read_csr(call: Call, order: Order) -> CSR:
@@ -244,18 +246,18 @@ async def _read_csr(call: Call, order: Order) -> CSR:
     asked = {written_address(each) or each.lower() for each in (*found.names, *found.addresses, *common)}
     if asked != {each.value for each in order.identifiers} or found.uris or found.others or found.unsupported:
         raise Problem("badCSR", "the CSR has other names than the order")
-    if call.account is not None and csr.key == public_der(_account_key(call)):
+    if call.account is not None and csr.key == public_der(_get_account_key(call)):
         raise Problem("badCSR", "a certificate must not have the account's key (RFC 8555, section 11.1)")
     return csr
 
 
-def _account_key(call: Call) -> Any:
+def _get_account_key(call: Call) -> Any:
     return call.key.get_op_key("verify")
 
 
 async def read_certificate(call: Call) -> Response:
     """Return the certificate and its chain in PEM. The root is included, because certbot rejects an empty chain."""
-    _, order = _find(call)
+    _, order = _load_order(call)
     packed = call.engine.view.get(CERTIFICATES + order.serial) if order.serial else None
     if packed is None:
         raise Problem("notFound", "the order has no certificate")

@@ -138,7 +138,7 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) 
         raise Problem("malformed", f"this request must have {'jwk' if with_key else 'kid'} in its header")
     account_id, account = "", None
     if "kid" in sent.header:
-        account_id, account = _find(engine, str(sent.header["kid"]), base, directory)
+        account_id, account = _load_account(engine, str(sent.header["kid"]), base, directory)
     nonce = str(sent.header.get("nonce", ""))
     _check_nonce(engine, engine.view, nonce)  # before the signature, which costs more
     key = read_key(sent.header["jwk"] if account is None else account.key)
@@ -158,7 +158,7 @@ def check_eab_policy(config: Config, account: Account) -> None:
         raise Problem("unauthorized", "the account has no external binding, and this server requires one")
 
 
-def _find(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, Account]:
+def _load_account(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, Account]:
     name = kid.removeprefix(f"{base}/account/")
     account = ACCOUNTS.get(engine.view, name) if name.isalnum() and name.isascii() else None
     if account is None or account.directory != directory:

@@ -32,7 +32,7 @@ class Signed(NamedTuple):
 
     def data(self) -> dict[str, Any]:
         """Return the payload as a JSON object, which is empty if there is no payload. Raises Problem."""
-        return _object(self.payload, "payload") if self.payload else {}
+        return _parse_json_object(self.payload, "payload") if self.payload else {}
 
 
 def read_signed(fields: dict[str, Any]) -> Signed:
@@ -45,10 +45,10 @@ def read_signed(fields: dict[str, Any]) -> Signed:
     except Base64Invalid:
         raise Problem("malformed", "the request has a part that is no base64url") from None
     signed = f"{fields['protected']}.{fields['payload']}".encode()
-    return Signed(_object(header, "protected"), payload, signature, signed)
+    return Signed(_parse_json_object(header, "protected"), payload, signature, signed)
 
 
-def _object(raw: bytes, name: str) -> dict[str, Any]:
+def _parse_json_object(raw: bytes, name: str) -> dict[str, Any]:
     try:
         return msgspec.json.decode(raw, type=dict[str, Any])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):

@@ -32,16 +32,16 @@ def may_connect(
     except ValueError:
         return False
     excluded = parse_blocks(excluded)
-    if excluded and any(address_in(str(each), excluded) for each in _meanings(found)):
+    if excluded and any(address_in(str(each), excluded) for each in _expand_embedded_ipv4(found)):
         return False
     if not address_in(str(found), parse_blocks(permitted)):
         return False
     if allowed and address_in(str(found), allowed):
         return True
-    return not any(_is_inside(each) for each in _meanings(found))
+    return not any(_is_restricted(each) for each in _expand_embedded_ipv4(found))
 
 
-def _meanings(address: IPv4Address | IPv6Address) -> list[IPv4Address | IPv6Address]:
+def _expand_embedded_ipv4(address: IPv4Address | IPv6Address) -> list[IPv4Address | IPv6Address]:
     """Return the address together with any IPv4 addresses embedded in it."""
     found = [address]
     if isinstance(address, IPv6Address):
@@ -53,7 +53,7 @@ def _meanings(address: IPv4Address | IPv6Address) -> list[IPv4Address | IPv6Addr
     return found
 
 
-def _is_inside(address: IPv4Address | IPv6Address) -> bool:
+def _is_restricted(address: IPv4Address | IPv6Address) -> bool:
     return (
         address.is_loopback
         or address.is_link_local
