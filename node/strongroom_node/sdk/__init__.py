@@ -1,1 +1,1 @@
-"""The SDK: everything that engines, auth methods, seals and audit devices are written with."""
+"""The SDK for writing secrets engines, auth methods, seals and audit devices."""

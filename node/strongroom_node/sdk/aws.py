@@ -1,4 +1,4 @@
-"""Signed calls of AWS' APIs that take forms: IAM, STS and EC2."""
+"""Signed calls to the AWS Query APIs: IAM, STS and EC2."""
 
 import asyncio
 import os
@@ -22,10 +22,10 @@ REASON_CHARACTERS_MAX: Final = 512
 
 MISSING: Final = "NoSuchEntity"
 PAGES_MAX: Final = 100
-"""Pages of one IAM list. A user or group has at most a few dozen keys, policies or groups."""
+"""Maximum pages of one IAM list. A user or group has at most a few dozen keys, policies or groups."""
 
 DEFAULT_RETRIES: Final = 3
-"""What a negative `max_retries` stands for, as in AWS' SDK."""
+"""The number of retries if `max_retries` is negative, as in the AWS SDK."""
 RETRY_DELAY_SECONDS: Final = 0.25
 """The delay before the first retry. Each further delay is twice as long."""
 RETRIES_MAX: Final = 5
@@ -38,7 +38,7 @@ ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
     "role_arn": Ignored(_NO_FEDERATION, default=""),
 }
-"""What Vault declares beside an access key, in the engine and in the auth method."""
+"""Enterprise fields that Vault declares alongside the access key, in the engine and in the auth method."""
 ENTERPRISE_DEFAULTS: Final = {name: field.default for name, field in ENTERPRISE_FIELDS.items()}
 """Their values in a read response."""
 ENTERPRISE_ANSWER: Final[Mapping[str, Field]] = {
@@ -56,7 +56,7 @@ class AWSAway(UpstreamFailed):
 
 
 class AWSRefused(UpstreamFailed):
-    """AWS answered with an error: its word for it, and its sentence, which may name accounts and users."""
+    """An AWS error response. `reason` is the AWS error message, which may name accounts and users."""
 
     def __init__(self, action: str, code: str, reason: str = "") -> None:
         super().__init__(f"AWS refuses {action}: {code}")
@@ -84,9 +84,9 @@ def check_endpoint(field: str, endpoint: str) -> None:
 
 
 def place_of(service: str, region: str) -> tuple[str, str]:
-    """Where a service is for an account that lives in a region, and the region to sign for.
+    """Return the endpoint URL and the signing region of a service, for an account in the given region.
 
-    AWS_ENDPOINT_URL_IAM and its like, then AWS_ENDPOINT_URL, lead elsewhere, as they do for AWS' own tools.
+    `AWS_ENDPOINT_URL_<SERVICE>`, then `AWS_ENDPOINT_URL`, override the URL, as they do for AWS' own tools.
     """
     partition = partition_of(region)
     host, signed_for = (
@@ -97,10 +97,10 @@ def place_of(service: str, region: str) -> tuple[str, str]:
 
 
 class AWS:
-    """AWS as whoever has the keys may ask it. `now` gives Unix seconds."""
+    """An AWS client that signs calls with the given credentials. `now` returns Unix seconds."""
 
     def __init__(self, keys: AWSKeys, now: Callable[[], float], *, max_retries: int = 0) -> None:
-        """`max_retries` is as in `send`."""
+        """Create the client. See `send` for `max_retries`."""
         self._max_retries = max_retries
         self.keys = keys
         self._now = now
@@ -127,14 +127,17 @@ async def list_members(call: Callable[..., Awaitable[ET.Element]]) -> list[ET.El
 
 
 def temporary_keys(root: ET.Element) -> AWSKeys:
-    """The keys in an answer of STS."""
+    """Return the temporary credentials in an STS response."""
     names = ("AccessKeyId", "SecretAccessKey", "SessionToken")
     return AWSKeys(*(root.findtext(f".//{{*}}Credentials/{{*}}{name}", "") for name in names))
 
 
 async def keys_of_node(system: SystemView) -> AWSKeys:
-    """What AWS' SDK finds: environment, files, web identity, container or instance. Raises UpstreamFailed."""
-    session = await system.run_blocking(_session)  # importing the SDK takes a while
+    """Return the node's AWS credentials, or raise UpstreamFailed.
+
+    The AWS SDK searches the environment, files, web identity, and container and instance metadata.
+    """
+    session = await system.run_blocking(_session)  # importing the SDK is slow
     keys = None if session is None else await _found_by(session)
     if keys is None:
         raise UpstreamFailed(
@@ -144,20 +147,20 @@ async def keys_of_node(system: SystemView) -> AWSKeys:
 
 
 async def _found_by(session: Any) -> AWSKeys | None:
-    """The keys that the SDK's session finds. Raises UpstreamFailed if who should give them does not."""
+    """Return the credentials of an SDK session, if any. Raises UpstreamFailed if their provider fails."""
     from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415 - an extra
 
     try:
         found = await session.get_credentials()
         keys = None if found is None else await found.get_frozen_credentials()
-    except (BotoCoreError, ClientError) as error:  # its words may have the answer with the keys
+    except (BotoCoreError, ClientError) as error:  # its message may quote a response that holds credentials
         raise UpstreamFailed(f"AWS' SDK gets no keys for this node: {type(error).__name__}") from None
     return None if keys is None else AWSKeys(keys.access_key, keys.secret_key, keys.token or "")
 
 
 @cache
 def _session() -> Any:
-    """The SDK's session, which keeps credentials and renews them; None without the SDK."""
+    """Return the SDK session, which caches and refreshes credentials, or None if the SDK is not installed."""
     try:
         from aiobotocore.session import get_session  # noqa: PLC0415 - an extra
     except ImportError:
@@ -169,7 +172,7 @@ async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *
     """Send a signed call and return the root of its response. Raises AWSRefused or AWSAway.
 
     A throttled call is retried up to `max_retries` times, and so is one that got a 5xx, unless it creates a user or a
-    key: the failed call may have taken effect, and a second key would be one that no lease or role knows.
+    key: the failed call may have taken effect, and no lease or role would track the second key.
     """
     for retry in range(min(DEFAULT_RETRIES if max_retries < 0 else max_retries, RETRIES_MAX)):
         try:
@@ -198,12 +201,12 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
 
 
 def _reason(code: str, root: ET.Element) -> str:
-    """AWS' sentence. One about a signature repeats the signed request, with its session token."""
+    """Return the AWS error message, except for signature errors, which echo the request and its session token."""
     return "" if "Signature" in code else root.findtext(".//{*}Message", "")[:REASON_CHARACTERS_MAX]
 
 
 def _parse(body: bytes) -> ET.Element | None:
-    """The root of a document that declares nothing: entities could stand for gigabytes, or for files."""
+    """Parse XML, or return None. Declarations are rejected: entities could expand to gigabytes, or read files."""
     try:
         text = body.decode()
         return None if "<!" in text else ET.fromstring(text)  # noqa: S314 - see above

@@ -1,4 +1,4 @@
-"""AWS' partitions: separate worlds, each with names, accounts and addresses of its own. Pure.
+"""AWS partitions: isolated groups of regions, each with its own ARNs, accounts and endpoints. Does no I/O.
 
 Source: botocore, `data/partitions.json` and `data/endpoints.json`
 """
@@ -7,11 +7,11 @@ import re
 from typing import Final, NamedTuple
 
 REGION: Final = r"[a-z]{2,4}(-[a-z]{2,12}){1,3}-\d{1,2}"
-"""Narrow, as `sts.s3.amazonaws.com` is somebody's bucket."""
+"""Deliberately strict, because `sts.s3.amazonaws.com` is a third party's S3 bucket."""
 
 
 class Partition(NamedTuple):
-    """How names of its regions begin, the domain of its services, and the one place where IAM is."""
+    """A partition's region prefix, its service domain, and its global IAM endpoint."""
 
     regions: str
     domain: str
@@ -33,17 +33,17 @@ _STS: Final = re.compile(rf"sts(-fips)?\.(?P<region>{REGION})\.(?P<domain>[a-z0-
 
 
 def partition_named(name: str) -> Partition:
-    """The partition in an ARN."""
+    """Return the partition with this name, as used in ARNs. Defaults to the commercial partition."""
     return _OTHERS.get(name, _COMMERCIAL)
 
 
 def address_of(service: str, region: str) -> str:
-    """The host of a service in a region."""
+    """Return the host name of a service in a region."""
     return f"{service}.{region}.{partition_of(region).domain}"
 
 
 def is_sts(host: str) -> bool:
-    """Whether a host is the Security Token Service, of the world or of a region."""
+    """Return whether a host is a global or regional endpoint of the Security Token Service."""
     found = _STS.fullmatch(host)
     if found is None:
         return host in {"sts.amazonaws.com", "sts-fips.amazonaws.com"}
@@ -51,5 +51,5 @@ def is_sts(host: str) -> bool:
 
 
 def partition_of(region: str) -> Partition:
-    """The partition that has a region."""
+    """Return the partition that contains a region."""
     return next((one for one in _OTHERS.values() if region.startswith(one.regions)), _COMMERCIAL)

@@ -1,8 +1,8 @@
 """`config/rotate-root` of the aws engine and auth method: replace the configured access key with a new one.
 
-AWS makes the new key, shows its secret once, and takes a while to know it everywhere. So both keys are kept until AWS
-lets the new one in; then it is stored in the configuration, and the old one deleted. The node may stop after any
-step: a task resumes from the record.
+AWS returns the secret of a new key only once, and the key takes a while to propagate. Both keys are therefore stored
+until AWS accepts the new one; then it is written to the configuration, and the old one is deleted. The node may stop
+after any step: a task resumes from the stored record.
 """
 
 import asyncio
@@ -24,10 +24,10 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.tasks import TaskType
 
 KEYS_MAX: Final = 2
-"""Of one user, as AWS has it."""
+"""The AWS limit on access keys per user."""
 
 TASK_SECONDS: Final = 30.0
-"""After this time the task goes on with what its request did not finish."""
+"""The delay after which the task resumes a rotation that its request did not finish."""
 
 KEY_TRIES: Final = 8
 KEY_POLL_SECONDS: Final = 1.0
@@ -47,7 +47,7 @@ class RootKeyEngine(Engine, ABC):
 
     @property
     def root_key(self) -> AWSKeys:
-        """The configured key; empty if the node's own credentials are used."""
+        """Return the configured key, which is empty if the node's own credentials are used."""
         config = self.root_records.get(self.view)
         return AWSKeys("", "") if config is None else AWSKeys(config.access_key, config.secret_key)
 
@@ -69,11 +69,11 @@ class RootKeyEngine(Engine, ABC):
 
 
 class NotYet(Unavailable):
-    """AWS does not know the new key."""
+    """AWS does not accept the new key yet."""
 
 
 class Change(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The keys of a rotation that has begun, and their user."""
+    """The old and new keys of a rotation in progress, and their IAM user."""
 
     user: str
     old_access_key: str
@@ -81,7 +81,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     secret_key: str
 
     def __repr__(self) -> str:
-        """Without the secret key."""
+        """Omit the secret key."""
         return f"<Change {self.old_access_key} to {self.access_key}>"
 
 
@@ -89,12 +89,12 @@ CHANGE: Final = Records("root-rotation", Change)
 
 
 async def _rotate(engine: RootKeyEngine, _request: Request) -> Response | None:
-    """Make a new key and wait until AWS lets it in."""
+    """Create a new access key and switch to it once AWS accepts it."""
     engine.system.connection().require()
     async with engine.rotating_root:
         change = CHANGE.get(engine.view)
         if change is not None and engine.root_key.access_key not in {change.old_access_key, change.access_key}:
-            await _finish(engine)  # that was for other keys: those of today are to be replaced
+            await _finish(engine)  # the pending rotation was for other keys; the current key still needs one
             change = None
         change = change or await _begin(engine)
         answer = Response(data={"access_key": change.access_key})
@@ -106,7 +106,7 @@ async def _rotate(engine: RootKeyEngine, _request: Request) -> Response | None:
 
 
 async def _begin(engine: RootKeyEngine) -> Change:
-    """A new key, stored. Raises BadRequest if there can be none."""
+    """Create a new access key and store the pending rotation. Raises BadRequest if no key can be created."""
     root, path = engine.root_key, engine.root_records.folder
     if not root.access_key:
         raise BadRequest("Cannot call config/rotate-root when either access_key or secret_key is empty")
@@ -139,7 +139,7 @@ async def _keys_of(engine: RootKeyEngine, user: str) -> list[str]:
 
 
 async def _finish(engine: RootKeyEngine) -> None:
-    """Go on with a rotation from wherever it is. Raises NotYet."""
+    """Resume the pending rotation, if any, from the step it has reached. Raises NotYet."""
     change = CHANGE.get(engine.view)
     if change is None:
         return
@@ -148,7 +148,7 @@ async def _finish(engine: RootKeyEngine) -> None:
         if not await engine.wait_for_key(new_key, ("iam", "GetUser"), ("sts", "GetCallerIdentity")):
             raise NotYet("AWS does not know the new key yet")
         await _take_over(engine, change)
-    # Somebody may have configured other keys meanwhile: then it is the new one that nobody needs.
+    # If an operator has configured another key in the meantime, the new key is the one to delete.
     is_used = engine.root_key.access_key == change.access_key
     unneeded = change.old_access_key if is_used else change.access_key
     await engine.system.require_active()
@@ -169,7 +169,7 @@ async def _forget(engine: RootKeyEngine, change: Change) -> None:
 
 
 async def _take_over(engine: RootKeyEngine, change: Change) -> None:
-    """Store the new key as the one to use, unless somebody has configured another one."""
+    """Write the new key to the configuration, unless an operator has configured another one."""
     with engine.view.transaction() as tx:
         before = engine.root_records.get(tx)
         if before is not None and before.access_key == change.old_access_key:
@@ -179,7 +179,7 @@ async def _take_over(engine: RootKeyEngine, change: Change) -> None:
 
 
 async def _go_on(engine: RootKeyEngine, _name: str) -> None:
-    """Finish a rotation, or give it up if somebody has deleted the new key: AWS shows it after so long."""
+    """Finish a rotation, or abandon it if the new key was deleted: by now AWS would list the key."""
     async with engine.rotating_root:
         try:
             await _finish(engine)

@@ -1,4 +1,4 @@
-"""Signatures of requests to AWS, for its APIs that take forms: STS, IAM and EC2.
+"""Request signing for the AWS Query APIs: STS, IAM and EC2.
 
 Source: https://docs.aws.amazon.com/IAM/latest/UserGuide/create-signed-request.html (Signature Version 4)
 """
@@ -27,7 +27,7 @@ class AWSKeys:
 def signed(
     keys: AWSKeys, service: str, region: str, url: str, body: bytes, now: float, more: Mapping[str, str] | None = None
 ) -> dict[str, str]:
-    """All headers of a POST with this body to a URL without path and query. `more` are signed too."""
+    """Return all headers of a signed POST to a URL without path or query. Headers in `more` are signed too."""
     stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
     headers = {"Content-Type": FORM, "Host": urlsplit(url).netloc, "X-Amz-Date": stamp, **(more or {})}
     if keys.session_token:

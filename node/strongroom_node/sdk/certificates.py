@@ -1,4 +1,4 @@
-"""Certificates and keys as every part of a node reads and writes them."""
+"""Parsing, encoding and loading of certificates and keys, shared by all parts of the node."""
 
 import re
 import ssl
@@ -20,13 +20,13 @@ from strongroom_storage.memory_file import expose_as_file
 UNREADABLE: Final = (
     ValueError,
     TypeError,
-    KeyError,  # a TLS feature of which the library knows no name
+    KeyError,  # a TLS feature that the library does not know
     UnsupportedAlgorithm,
     x509.InvalidVersion,
     x509.DuplicateExtension,
     x509.UnsupportedGeneralNameType,
 )
-"""The exceptions of the library for invalid or unknown keys and certificates; half of them are no ValueError."""
+"""The exceptions that `cryptography` raises for invalid or unknown keys and certificates; most are not ValueErrors."""
 
 _BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----")
 _PUBLIC_KEY_BEGIN: Final = re.compile(r"-----BEGIN (?:RSA )?PUBLIC KEY-----")
@@ -34,23 +34,23 @@ _LONE_CR: Final = re.compile(rb"\r(?![\r\n])")
 
 
 class Block(NamedTuple):
-    """One part of a PEM text."""
+    """One PEM block."""
 
     label: str
     der: bytes
 
     def __repr__(self) -> str:
-        """Without the content, which may be a private key."""
+        """Omit the content, which may be a private key."""
         return f"<Block {self.label}>"
 
 
 def pem(label: str, der: bytes) -> str:
-    """PEM (RFC 7468) without a line break at its end."""
+    """Encode DER as PEM (RFC 7468), without a trailing newline."""
     return f"-----BEGIN {label}-----\n{pybase64.b64encode_as_string(der, wrapcol=64)}\n-----END {label}-----"
 
 
 def pem_blocks(text: str) -> list[Block]:
-    """The parts of a PEM text; what stands between them does not count. Raises ValueError for one that is broken."""
+    """Return the blocks of a PEM string, ignoring text between them. Raises ValueError for a malformed block."""
     blocks = []
     for found in _BLOCK.finditer(text):
         try:
@@ -63,13 +63,13 @@ def pem_blocks(text: str) -> list[Block]:
 
 
 def readable(certificate: x509.Certificate) -> x509.Certificate:
-    """The certificate, if its names and extensions can be read; that shows only when they are. Raises UNREADABLE."""
+    """Force the lazy parsing of a certificate's names and extensions, and return it. Raises UNREADABLE."""
     _ = certificate.subject, certificate.issuer, certificate.extensions
     return certificate
 
 
 def read_certificates(text: str) -> tuple[x509.Certificate, ...]:
-    """The certificates of a PEM text. Raises ValueError if there is none, or one that cannot be read."""
+    """Parse the certificates in a PEM string. Raises ValueError if there is none, or if one is malformed."""
     try:
         return tuple(readable(each) for each in x509.load_pem_x509_certificates(text.encode("ascii", "replace")))
     except UNREADABLE as error:
@@ -97,7 +97,7 @@ def load_public_key(text: str) -> PublicKeyTypes:
 
 
 def read_public_key(text: str) -> PublicKeyTypes:
-    """Return the public key in a PEM text: by itself, or in a certificate. Raises ValueError."""
+    """Return the public key in a PEM string, either bare or inside a certificate. Raises ValueError."""
     try:
         if "BEGIN CERTIFICATE" in text:
             return load_subject_key(x509.load_pem_x509_certificate(text.encode("ascii", "replace")))
@@ -107,7 +107,7 @@ def read_public_key(text: str) -> PublicKeyTypes:
 
 
 def is_authority(certificate: x509.Certificate) -> bool:
-    """True if the certificate may sign others."""
+    """Return whether the certificate is a CA certificate."""
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:
@@ -115,12 +115,12 @@ def is_authority(certificate: x509.Certificate) -> bool:
 
 
 def der_of(certificate: x509.Certificate | x509.CertificateSigningRequest) -> bytes:
-    """The certificate or request in DER."""
+    """Return the DER encoding of a certificate or CSR."""
     return certificate.public_bytes(Encoding.DER)
 
 
 def trust(context: ssl.SSLContext, authorities: str) -> None:
-    """Trust the certificates of a PEM text, whose comments may have any characters. Raises ValueError."""
+    """Trust the CA certificates in a PEM string, whose comments may be non-ASCII. Raises ValueError."""
     try:
         context.load_verify_locations(cadata=_normalize_lines(authorities.encode("ascii", "replace")).decode())
     except (ssl.SSLError, ValueError):

@@ -1,4 +1,4 @@
-"""Checks addresses against the networks that logins and tokens are bound to."""
+"""Checks of client addresses against the CIDR blocks that logins and tokens are bound to."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -18,17 +18,17 @@ from typing import Final
 from strongroom_node.sdk.errors import BadRequest
 
 CIDRS_MAX: Final = 256
-"""Each one is compared at every login and request."""
+"""Every block is checked on each login and request."""
 
 _ZONE: Final = re.compile(r"%[^/]*")
 _Network = IPv4Network | IPv6Network
 
 
 def address_in(address: str, cidrs: Iterable[str]) -> bool:
-    """True if the address lies in one of the networks; no networks allow every address.
+    """Return whether the address is in one of the networks. An empty list allows every address.
 
-    An IPv4 address that arrives over an IPv6 socket (`::ffff:10.0.0.1`) counts as IPv4. An address that cannot be
-    read, as that of a unix socket, lies in no network.
+    An IPv4-mapped IPv6 address (`::ffff:10.0.0.1`) counts as IPv4. An address that cannot be parsed, such as that of a
+    Unix socket, is in no network.
     """
     networks = [_network(cidr) for cidr in cidrs]
     if not networks:
@@ -38,7 +38,7 @@ def address_in(address: str, cidrs: Iterable[str]) -> bool:
 
 
 def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
-    """Addresses and blocks in one spelling: a block of one address is the address. Raises BadRequest."""
+    """Normalize addresses and CIDR blocks; a single-address block becomes the bare address. Raises BadRequest."""
     if len(texts) > CIDRS_MAX:
         raise BadRequest(f"more than {CIDRS_MAX} address blocks")
     found: list[str] = []
@@ -60,12 +60,12 @@ def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
 
 
 def parse_blocks(texts: Sequence[str]) -> tuple[str, ...]:
-    """As `parse_cidrs`, but one address is a block too: `10.0.0.1/32`. Raises BadRequest."""
+    """Normalize like `parse_cidrs`, but write a single address as a block: `10.0.0.1/32`. Raises BadRequest."""
     return tuple(text if "/" in text else str(_network(text)) for text in parse_cidrs(texts))
 
 
 def is_within(cidr: str, outer: Iterable[str]) -> bool:
-    """True if one of the outer networks holds the whole block; no networks hold every block."""
+    """Return whether one of the outer networks contains the whole block. An empty list contains every block."""
     block, networks = _network(cidr), [_network(text) for text in outer]
     return not networks or any(_holds(network, block) for network in networks)
 
@@ -76,7 +76,7 @@ def _holds(outer: _Network, inner: _Network) -> bool:
 
 @lru_cache(maxsize=1024)
 def _network(cidr: str) -> _Network:
-    """Host bits are dropped: `10.1.2.3/24` means `10.1.2.0/24`. Raises ValueError."""
+    """Parse a CIDR block and drop its host bits: `10.1.2.3/24` means `10.1.2.0/24`. Raises ValueError."""
     return ip_network(cidr.strip(), strict=False)
 
 

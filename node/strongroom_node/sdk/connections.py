@@ -1,26 +1,26 @@
-"""Systems outside, as engines find them: shown by `GET sys/connections`, and counted.
+"""Health and metrics of the external systems that engines use, as reported by `GET sys/connections`.
 
     connection = engine.system.connection("pg")     # named as in `intend` and `schedule`; "" if the mount has only one
-
-    connection.require()                            # first of all in a request of a client: while the system is away,
-                                                    # SystemAway at once
-    with connection.waiting():                      # where requests wait for their turn; Unavailable if too many do
+    connection.require()                            # first step of a client request: raises SystemAway immediately
+                                                    # while the system is unreachable
+    with connection.waiting():                      # around queueing; raises Unavailable if the queue is full
         await turn.acquire()
-    with connection.asking("make"):                 # around each exchange; "login", "make", "remove" are timed apart
-        async with asyncio.timeout(5):              # inside, so that the time-out is noticed
+    with connection.asking("make"):                 # around each call; "login", "make", "remove" are timed separately
+        async with asyncio.timeout(5):              # inside, so that a timeout is recorded
             await session.execute(statement)
 
-The end of `asking` shows how the system is. OSError (with ConnectionError and TimeoutError) and SystemAway mean that it
-cannot be reached. The caller gets a SystemAway with the system's name and the reason; one that the engine raises
-has the reason alone. SystemRefused means that the system refuses the engine itself, such as its password. Anything else
-is an answer. Errors of a driver become one of these inside of `asking`, with a text that holds no secret.
+The outcome of the `asking` block sets the system's health. OSError (including ConnectionError and TimeoutError) and
+SystemAway mean that it is unreachable. The caller gets a SystemAway with the system's name and the reason; an engine
+raises it with the reason alone. SystemRefused means that the system rejects the engine itself, for example its
+password. Any other outcome counts as a response. Translate driver errors into these exceptions inside `asking`, with a
+message that contains no secret.
 
-Removals and tasks need no `require`: they are tried again in a rhythm of their own.
+Revocations and tasks need no `require`: they have their own retry schedule.
 
     ENGINE = EngineType(..., connections=lambda engine: CONFIG.names(engine))
 
-names the systems that a mount is configured for, so that one is shown before it was asked. What this node knows of a
-system ends with its time as the active node; `retry_removals` lets the next request try at once.
+lists the systems that a mount is configured for, so that they are reported before their first call. A node discards
+this health state when it stops being active. `retry_removals` lets the next request try the system immediately.
 """
 
 from contextlib import AbstractContextManager
@@ -28,13 +28,13 @@ from typing import Protocol
 
 
 class Connection(Protocol):
-    """One system outside, over all connections that the engine has to it."""
+    """The health of one external system, across all of the engine's connections to it."""
 
     def require(self) -> None:
-        """Raise SystemAway while the system is away. Now and then one caller passes, to try it."""
+        """Raise SystemAway while the system is unreachable. An occasional caller is let through as a probe."""
 
     def waiting(self) -> AbstractContextManager[None]:
-        """Count and time a request that waits for its turn. Raises Unavailable if too many do."""
+        """Count and time a queued request. Raises Unavailable if the queue is full."""
 
     def asking(self, operation: str) -> AbstractContextManager[None]:
-        """Time one exchange, and learn from its end how the system is. `operation` is one of a few words."""
+        """Time one call and update the system's health from its outcome. `operation` must be from a small set."""

@@ -1,4 +1,4 @@
-"""Durations as Vault writes them: seconds, or "1h30m", "5d", "250ms"."""
+"""Durations in Vault's format: seconds, or "1h30m", "5d", "250ms"."""
 
 import math
 import re
@@ -11,15 +11,15 @@ SECONDS_MAX = 9_223_372_036.0
 
 
 class DurationInvalid(ValueError):
-    """The text is no duration; the message says which text."""
+    """The value is not a valid duration."""
 
 
 def parse_duration(value: str | float) -> float:
-    """Seconds of a number (seconds already) or a text such as "90", "1h30m", "5d" or "-1s"."""
+    """Convert a number of seconds, or a string such as "90", "1h30m", "5d" or "-1s", to seconds."""
     if isinstance(value, bool):
         raise DurationInvalid("a boolean is no duration")
     if isinstance(value, int) and abs(value) > SECONDS_MAX:
-        raise DurationInvalid("duration out of range")  # before float(), which has a range of its own
+        raise DurationInvalid("duration out of range")  # checked before float(), which could overflow
     seconds = float(value) if isinstance(value, (int, float)) else _parse_text(value.strip())
     if not math.isfinite(seconds) or abs(seconds) > SECONDS_MAX:
         raise DurationInvalid(f"duration out of range: {value!r}")
@@ -47,7 +47,7 @@ def _parse_text(text: str) -> float:
 
 
 def format_duration(seconds: float) -> str:
-    """Go's way of writing a duration: "1h0m0s", "1m30s", "0s", "250ms"."""
+    """Format a duration as Go does: "1h0m0s", "1m30s", "0s", "250ms"."""
     if seconds == 0:
         return "0s"
     sign = "-" if seconds < 0 else ""

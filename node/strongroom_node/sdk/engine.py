@@ -1,4 +1,4 @@
-"""How a secrets engine or an auth method is declared."""
+"""Types that declare a secrets engine or an auth method."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ from strongroom_storage.view import StorageView
 
 @dataclass(slots=True)
 class MountContext:
-    """The context of one mount, with which its engine is made."""
+    """The per-mount context from which an engine is constructed."""
 
     view: StorageView
     mount: Mount
@@ -24,25 +24,25 @@ class MountContext:
 
 
 class Engine:
-    """Base of every engine instance: its view, its mount and its window on the system."""
+    """Base class of engine instances, with their storage view, mount and system view."""
 
     @property
     def tells_case(self) -> bool:
-        """Whether names that differ in case are two of this mount's, in spite of what its paths declare."""
+        """Return whether this mount treats names as case-sensitive, overriding what its paths declare."""
         return False
 
     def __init__(self, context: MountContext) -> None:
-        """Keep the context; an engine holds no other state that matters."""
+        """Store the context. An engine keeps no other essential state in memory."""
         self.view = context.view
         self.mount = context.mount
         self.system = context.system
 
     async def close(self) -> None:
-        """Let go of what the engine holds outside of the store, such as connections and the tasks that use them.
+        """Release the engine's resources outside the store, such as connections and the tasks that use them.
 
-        Called once, when the mount was tuned, moved or disabled, and when the node seals or is active no more. Another
-        engine may serve the mount already. Requests that began before may still use this one: let them finish, and keep
-        nothing open after them. The store may be closed. It is cancelled if it takes longer than a few seconds.
+        Called once, when the mount is tuned, moved or disabled, or when the node seals or stops being active. Another
+        instance may already be serving the mount. In-flight requests may still use this one: let them finish, and leave
+        nothing open afterwards. The store may be closed. The call is canceled if it takes more than a few seconds.
         """
 
 
@@ -51,18 +51,18 @@ Handler = Callable[[Any, Request], Awaitable[Response | None]]
 
 @dataclass(frozen=True, slots=True)
 class SecretType:
-    """A kind of leased secret: how it is renewed and revoked. How it is made is in `sdk/intents.py`.
+    """A type of leased secret, with its renewal and revocation handlers. See `sdk/intents.py` for creation.
 
-    A secret that is a record of the engine has `drop` and no `revoke`: it deletes the record in the transaction that
-    takes the lease away, given what the engine has stored with the lease.
+    A secret that is only a record of the engine has `drop` instead of `revoke`. `drop` receives the lease's internal
+    data and deletes the record in the transaction that deletes the lease.
 
-    `revoke` gets a request with `secret_data`, and succeeds if there is nothing left to take back. Raising means "try
-    again later"; `SystemAway` means that the secret's system cannot be reached, which is no failed attempt.
-    `revoke_together` does the same for several requests, of which all fail if it raises; then each is tried alone.
+    `revoke` receives a request with `secret_data`, and must succeed if there is nothing left to revoke. An exception
+    causes a later retry; `SystemAway` means that the external system is unreachable, and does not count as a failed
+    attempt. `revoke_together` revokes a batch. If it raises, the whole batch fails and each secret is retried alone.
 
-    `renew` answers with the new `Secret` in its response; an engine without one cannot renew. `prolong` sets the end of
-    the lease, in Unix seconds, where the secret is. It runs after `renew` and before the new end is stored, and only if
-    that is later than the one before: else the removal of the secret is soon enough.
+    `renew` returns the new `Secret` in its response; without it, leases cannot be renewed. `prolong` sets the lease's
+    expiry, in Unix seconds, in the external system. It runs after `renew` and before the new expiry is stored, and only
+    if the expiry moves later: otherwise revocation comes early enough.
     """
 
     name: str
@@ -75,34 +75,36 @@ class SecretType:
 
 @dataclass(frozen=True, slots=True)
 class EngineType:
-    """One kind of secrets engine or auth method."""
+    """One type of secrets engine or auth method."""
 
     name: str
     summary: str
     make: Callable[[MountContext], Engine]
     paths: tuple[Path, ...] = ()
     paths_for: Callable[[Mount], tuple[Path, ...]] | None = None
-    """Other paths, by the mount: versions 1 and 2 of KV are one type."""
+    """Selects the paths by mount, because KV versions 1 and 2 share one type."""
     secrets: tuple[SecretType, ...] = ()
     tasks: tuple[TaskType, ...] = ()
-    """Work that has a time of its own, see `sdk/tasks.py`."""
+    """Scheduled tasks; see `sdk/tasks.py`."""
     is_auth: bool = False
     login_path: str = ""
-    """With `{username}` in it people type their names, so that case does not tell two of them apart."""
+    """If it contains `{username}`, users type their names, so aliases are case-insensitive."""
     is_case_blind: bool = False
-    """The system that names the callers does not tell names apart by case."""
+    """Whether the system that supplies the callers' names is case-insensitive."""
     alias_of_login: Callable[[Request], str] | None = None
-    """The alias that a login is about, before it is tried: such a method has user lockout. "" exempts the request."""
+    """Returns a login's alias before authentication, which enables user lockout. "" exempts the request."""
     role_of_login: Callable[[Any, Request], str] | None = None
-    """The role that a login is with, in the lower case in which the method keeps it, or "". For rate limits."""
+    """Returns a login's role, in lower case as the method stores it, or "". Used by rate limit quotas."""
     renew_login: Handler | None = None
-    """Asked when a token of an auth method is renewed; may refuse."""
+    """Called when a token of the auth method is renewed; may reject the renewal."""
     prepare: Callable[[Mount], None] | None = None
-    """Checks the options of a mount when it is made or tuned."""
+    """Validates the options of a mount when it is enabled or tuned."""
     periodic: Callable[[Any], Awaitable[None]] | None = None
-    """Awaited about once a minute on the active node, for what an index in the store says is due. It may be cancelled
-    after half a minute, and goes on in the next round."""
+    """Awaited about once a minute on the active node, to process what an index in the store marks as due.
+
+    It may be canceled after 30 seconds, and resumes in the next round.
+    """
     connections: Callable[[Any], Iterable[str]] | None = None
-    """Names of the outside systems that a mount is configured for, see `sdk/connections.py`."""
+    """Returns the names of the external systems that a mount is configured for; see `sdk/connections.py`."""
     built_in_mount_only: bool = False
     help: str = ""

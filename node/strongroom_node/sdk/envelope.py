@@ -1,4 +1,4 @@
-"""Vault's envelope, the JSON object around every answer."""
+"""Vault's response envelope: the JSON object around the data of every response."""
 
 from typing import Any
 
@@ -6,9 +6,9 @@ from strongroom_node.sdk.response import Auth, Response, WrapInfo
 
 
 def envelope(request_id: str, response: Response) -> dict[str, Any]:
-    """A response as a JSON object. Values of `data` may be `msgspec.Raw`, which is encoded as it stands.
+    """Build the JSON object of a response. Values in `data` may be `msgspec.Raw`, which is emitted verbatim.
 
-    A wrapped response has an empty request id and no data, as it must tell nothing of what is inside.
+    A wrapped response has an empty request ID and no data, because it must reveal nothing about its contents.
     """
     wrapped = response.wrap_info
     secret, auth, data = response.secret, response.auth, response.data

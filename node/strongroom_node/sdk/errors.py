@@ -1,13 +1,13 @@
-"""Errors a request may end with; `http/errors.py` alone knows their status codes."""
+"""Request errors. Only `http/errors.py` maps them to status codes."""
 
 from collections.abc import Iterable
 from typing import Any
 
 
 class RequestError(Exception):
-    """A request that was refused, with the sentences the caller is told.
+    """A failed request, with the error messages for the caller.
 
-    `data` is sent along in the rare answers that carry both (a batch with failed items).
+    `data` is included in the few responses that carry both errors and data (a batch with failed items).
     """
 
     def __init__(self, *messages: str, data: dict[str, Any] | None = None) -> None:
@@ -17,11 +17,11 @@ class RequestError(Exception):
 
 
 class BadRequest(RequestError):
-    """The caller sent something that cannot be right."""
+    """The request is invalid."""
 
 
 class CredentialsInvalid(BadRequest):
-    """The name or the secret that proves it is wrong; the answer must not tell which. Counts towards lockout."""
+    """The name or the credential is wrong; the response must not reveal which. Counts toward user lockout."""
 
 
 class PermissionDenied(RequestError):
@@ -32,7 +32,7 @@ class PermissionDenied(RequestError):
 
 
 class PolicyDenied(PermissionDenied):
-    """A valid token without the right, told in the words clients look for."""
+    """A valid token lacks the capability. Clients match the exact message."""
 
     def __init__(self) -> None:
         super().__init__("1 error occurred:\n\t* permission denied\n\n")
@@ -46,7 +46,7 @@ class InvalidToken(PermissionDenied):
 
 
 class NotFound(RequestError):
-    """Nothing is there; without a message the error list is empty."""
+    """The resource does not exist. Without a message, the error list is empty."""
 
 
 class UnsupportedPath(NotFound):
@@ -57,7 +57,7 @@ class UnsupportedPath(NotFound):
 
 
 class UnsupportedOperation(RequestError):
-    """The path exists, the operation on it does not. `verbs` are those that do."""
+    """The path exists but does not support the operation. `verbs` lists the supported methods."""
 
     def __init__(self, *messages: str, verbs: Iterable[str] = ()) -> None:
         super().__init__(*(messages or ("1 error occurred:\n\t* unsupported operation\n\n",)))
@@ -65,7 +65,7 @@ class UnsupportedOperation(RequestError):
 
 
 class PreconditionFailed(RequestError):
-    """This node cannot reach the asked-for index in time."""
+    """This node cannot reach the requested index in time."""
 
 
 class RequestTooLarge(RequestError):
@@ -73,11 +73,11 @@ class RequestTooLarge(RequestError):
 
 
 class UnsupportedMediaType(RequestError):
-    """PATCH came without its content type."""
+    """A PATCH request lacks the required content type."""
 
 
 class TooManyRequests(RequestError):
-    """A quota is used up; `headers` tell when to come back. `is_recorded` says whether audit devices are told."""
+    """A quota is exhausted. `headers` say when to retry; `is_recorded` says whether the rejection is audited."""
 
     def __init__(self, message: str, headers: dict[str, str] | None = None, *, is_recorded: bool = True) -> None:
         super().__init__(message)
@@ -97,20 +97,20 @@ class Sealed(RequestError):
 
 
 class Unavailable(RequestError):
-    """This node cannot answer now; another may, or later."""
+    """This node cannot serve the request now; a retry, here or on another node, may succeed."""
 
 
 class SystemAway(Unavailable):
-    """A system outside, where an engine makes secrets, cannot be reached or does not answer.
+    """An external system in which an engine creates secrets is unreachable or does not respond.
 
-    A removal that ends with this is no failed attempt: it waits until the system answers.
+    A revocation that raises this does not count as a failed attempt: it waits until the system is reachable.
     """
 
 
 class RedirectToActive(RequestError):
-    """This node does not forward the request; the client may send it to the active node, at `address`, itself.
+    """This node does not forward the request; the client may resend it to the active node at `address`.
 
-    Never raised once a request was sent on: its client would make it happen twice.
+    Never raised after a request has been forwarded, because the client would then execute it twice.
     """
 
     def __init__(self, address: str) -> None:
@@ -123,8 +123,8 @@ class UpstreamFailed(RequestError):
 
 
 class Internal(RequestError):
-    """A fault of ours that the caller may be told about in these words."""
+    """An internal error whose message is safe to return to the caller."""
 
 
 class SystemRefused(Internal):
-    """A system outside refuses what an engine was configured with, such as its password."""
+    """An external system rejects the engine's configuration, such as its password."""

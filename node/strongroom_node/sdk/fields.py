@@ -29,10 +29,10 @@ class FieldInvalid(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One declared input of a path: what it means, its default, whether it must be there.
+    """One declared input of a path: its description, its default, and whether it is required.
 
-    `query` marks an input of the URL's query; `secret` one that OpenAPI and help show as a password.
-    `max_length` limits a string in characters, and a list or map in bytes of JSON. `max_items` limits a list or map.
+    `query` marks a query parameter; `secret` marks a field that OpenAPI and help show as a password. `max_length`
+    limits a string in characters, and a list or map in bytes of JSON. `max_items` limits a list or map.
     """
 
     description: str = ""
@@ -47,7 +47,7 @@ class Field:
 
     schema: ClassVar[dict[str, Any]] = {}
     has_slash: ClassVar[bool] = False
-    """Whether a URL that ends with this may have a slash there, and means the same."""
+    """Whether a URL that ends with this field means the same with a trailing slash."""
     is_comma_separated: ClassVar[bool] = False
     """Whether a string is split into items at its commas."""
 
@@ -65,31 +65,31 @@ class Field:
                 raise FieldInvalid(f"value exceeds the limit of {self.max_length} bytes")
 
     def coerce(self, value: Any) -> Any:
-        """The value in the field's type, or FieldInvalid."""
+        """Convert a value to the field's type, or raise FieldInvalid."""
         return value
 
     def meaning(self, value: Any) -> Any:
-        """What a value comes to for whoever answers the request, or FieldInvalid: policies compare that."""
+        """Return the value as the handler will interpret it, for policies to compare. Raises FieldInvalid."""
         return self.coerce(value)
 
     @staticmethod
     def fold(text: str) -> str:
-        """The one spelling of a name in a URL, which policies are asked for."""
+        """Return the canonical form of a name in a URL, against which policies are checked."""
         return text
 
     def default_value(self) -> Any:
-        """A fresh copy of the default."""
+        """Return a fresh copy of the default."""
         return self.default.copy() if isinstance(self.default, (list, dict)) else self.default
 
 
 class Text(Field):
-    """A string; numbers and booleans are written out."""
+    """A string; numbers and booleans are converted."""
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "string"}
 
     def coerce(self, value: Any) -> Any:
-        """As Vault's weak decoding: true is "1", 5 is "5"."""
+        """Convert like Vault's weak decoding: true becomes "1", and 5 becomes "5"."""
         if isinstance(value, str):
             return value
         if isinstance(value, bool):
@@ -100,42 +100,42 @@ class Text(Field):
 
 
 class Name(Text):
-    """A name whose case does not count: `App` is read as `app`."""
+    """A case-insensitive name: `App` is read as `app`."""
 
     __slots__ = ()
     fold = staticmethod(folded)
 
     def coerce(self, value: Any) -> Any:
-        """In lower case."""
+        """Return the name in lower case."""
         return str(Text.coerce(self, value)).lower()
 
 
 class WrittenName(Text):
-    """A name whose case does not count, read as it was written, to be shown so."""
+    """A case-insensitive name whose original case is preserved for display."""
 
     __slots__ = ()
     fold = staticmethod(folded)
 
 
 class Place(Text):
-    """Where something is mounted, with or without its final slash; read without."""
+    """A mount path, with an optional trailing slash."""
 
     __slots__ = ()
     has_slash = True
 
     def coerce(self, value: Any) -> Any:
-        """Without the slash."""
+        """Return the path without its trailing slash."""
         return str(Text.coerce(self, value)).removesuffix("/")
 
 
 class Int(Field):
-    """An integer; strings in decimal, hexadecimal (0x) or octal (0o) are read."""
+    """An integer; also accepts decimal, hexadecimal (0x) and octal (0o) strings."""
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "integer"}
 
     def coerce(self, value: Any) -> Any:
-        """Within 64 bits."""
+        """Convert the value to a signed 64-bit integer."""
         if isinstance(value, bool):
             return int(value)
         if isinstance(value, int):
@@ -174,7 +174,7 @@ class Number(Field):
     schema: ClassVar[dict[str, Any]] = {"type": "number"}
 
     def coerce(self, value: Any) -> Any:
-        """From numbers and their texts."""
+        """Convert a number or a numeric string to a float."""
         if isinstance(value, (int, float)) and not isinstance(value, bool):
             try:
                 return float(value)
@@ -186,7 +186,7 @@ class Number(Field):
 
 
 class Bool(Field):
-    """A boolean; "true", "1", "t" and their like are read."""
+    """A boolean; also accepts strings such as "true", "1" and "t"."""
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "boolean"}
@@ -196,7 +196,7 @@ class Bool(Field):
     }
 
     def coerce(self, value: Any) -> Any:
-        """As Go's strconv.ParseBool; numbers are true unless 0."""
+        """Parse strings like Go's `strconv.ParseBool`. Any number other than 0 is true."""
         if isinstance(value, bool):
             return value
         if isinstance(value, (int, float)):
@@ -207,14 +207,14 @@ class Bool(Field):
 
 
 class Duration(Field):
-    """Seconds, from a number or from "1h30m"; negative ones are refused unless `signed`."""
+    """A duration in seconds, given as a number or as "1h30m". Negative values are rejected unless `signed`."""
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "integer", "format": "seconds"}
     signed: ClassVar[bool] = False
 
     def coerce(self, value: Any) -> Any:
-        """Seconds as a float."""
+        """Return the duration in seconds, as a float."""
         if not isinstance(value, (int, float, str)) or isinstance(value, bool):
             raise FieldInvalid(f"expected a duration, got {_kind(value)}")
         try:
@@ -234,24 +234,24 @@ class SignedDuration(Duration):
 
 
 class DurationText(Text):
-    """A duration that is read by whoever answers the request, in their own words for what is wrong with it."""
+    """A duration that the handler parses itself, so that it can return its own error message."""
 
     __slots__ = ()
 
     def meaning(self, value: Any) -> Any:
-        """Seconds."""
+        """Return the duration in seconds."""
         return SignedDuration.coerce(_DURATION, value)
 
 
 class StringList(Field):
-    """A list of strings: a JSON array, or one string cut at commas."""
+    """A list of strings: a JSON array, or one comma-separated string."""
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "array", "items": {"type": "string"}}
     is_comma_separated = True
 
     def coerce(self, value: Any) -> Any:
-        """Stripped items, empty ones dropped when cut from a string."""
+        """Return the stripped items. Empty items of a comma-separated string are dropped."""
         if isinstance(value, str):
             return [item.strip() for item in value.split(",") if item.strip()]
         if isinstance(value, (list, tuple)):
@@ -269,7 +269,7 @@ class KeyValue(Field):
     is_comma_separated = True
 
     def coerce(self, value: Any) -> Any:
-        """A dict of str to str."""
+        """Convert the value to a dict of strings."""
         if isinstance(value, str):
             value = _from_json(value) if value.lstrip().startswith("{") else _pairs(value)
         value = _merged(value)
@@ -284,13 +284,13 @@ class KeyValue(Field):
 
 
 class Map(Field):
-    """A JSON object of anything; a text holding one, or base64 of it, is read too."""
+    """An arbitrary JSON object; also accepts a string that holds one, plain or in base64."""
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "object"}
 
     def coerce(self, value: Any) -> Any:
-        """A dict."""
+        """Convert the value to a dict."""
         if isinstance(value, str) and value.strip():
             text = value if value.lstrip().startswith("{") else _from_base64(value)
             value = _from_json(text)
@@ -302,7 +302,7 @@ class Map(Field):
 
 
 class AnyValue(Field):
-    """Whatever JSON holds."""
+    """Any JSON value."""
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {}
@@ -314,7 +314,10 @@ class Placeholder(Field):
     __slots__ = ()
 
     def is_set(self, value: Any) -> bool:
-        """Return whether a value asks for anything. Terraform sends empty values and defaults for omitted settings."""
+        """Return whether a value would have an effect.
+
+        Terraform sends empty and default values for omitted settings.
+        """
         return bool(value) and value not in ("0", "0s", "false", self.default)
 
 
@@ -336,13 +339,13 @@ class Ignored(Placeholder):
 
 
 def _pairs(text: str) -> list[str]:
-    """The pairs of "a=b,c=d". If a piece is none, the commas belong to the value: `address=1 Main St, Springfield`."""
+    """Split "a=b,c=d" into pairs. If any part lacks `=`, the commas belong to the value: `street=1 Main St, Apt 2`."""
     pieces = [piece for piece in text.split(",") if piece.strip()]
     return pieces if all("=" in piece for piece in pieces) else [text]
 
 
 def _merged(value: Any) -> Any:
-    """A list of maps as one map: what HCL becomes in JSON, and what Vault takes."""
+    """Merge a list of maps into one map. HCL blocks become such lists in JSON, and Vault accepts them."""
     if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
         return {key: item for each in value for key, item in each.items()}
     return value
@@ -353,7 +356,7 @@ _DURATION = SignedDuration()
 
 
 def _kind(value: Any) -> str:
-    """A JSON word for the value's type; never the value, which may be a secret."""
+    """Return the JSON name of the value's type, and never the value, which may be a secret."""
     if value is None:
         return "null"
     names = {str: "string", bool: "boolean", int: "number", float: "number", list: "array", dict: "map"}
@@ -362,7 +365,7 @@ def _kind(value: Any) -> str:
 
 def _from_json(text: str) -> Any:
     try:
-        return msgspec.json.decode(text)  # `json` would take halves of characters, which no answer can hold
+        return msgspec.json.decode(text)  # `json` would accept lone surrogates, which no response can encode
     except (msgspec.DecodeError, RecursionError) as error:
         raise FieldInvalid("not a JSON object") from error
 
@@ -378,15 +381,15 @@ PAGE_FIELDS: Final[dict[str, Field]] = {
     "after": Text("List only what comes after this name.", query=True),
     "limit": Int("List at most this many; all if not positive.", default=-1, query=True),
 }
-"""What every list takes; `Request.page` reads it."""
+"""The pagination fields of every list path; `Request.page` reads them."""
 
 
 def coerce_fields(
     declared: Mapping[str, Field], data: dict[str, Any], captured: Mapping[str, Any] | None = None
 ) -> dict[str, Any]:
-    """The fields captured from a URL, and the other declared ones present in `data`, each in its type.
+    """Return the fields captured from the URL, plus the other declared fields in `data`, converted to their types.
 
-    JSON null counts as absent. Raises BadRequest naming the field that does not fit.
+    JSON null counts as absent. Raises BadRequest naming the invalid field.
     """
     found: dict[str, Any] = dict(captured or {})
     for name, value in data.items():

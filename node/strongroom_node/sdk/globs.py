@@ -1,4 +1,4 @@
-"""Match names against patterns in which `*` stands for any characters and nothing else is special."""
+"""Match names against patterns in which `*` matches any characters and nothing else is special."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence

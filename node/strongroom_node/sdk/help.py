@@ -1,4 +1,4 @@
-"""`?help=1`: what the declarations say of a path."""
+"""`?help=1`: help text generated from path declarations."""
 
 from collections.abc import Mapping
 
@@ -23,7 +23,7 @@ _OPERATIONS = (
 
 
 def path_help(kind: EngineType, table: PathTable, request: Request) -> Response:
-    """Help on the path that was asked for, or on the engine at its root; sent without an envelope, as in Vault."""
+    """Return help for the requested path, or for the engine at the mount's root. As in Vault, it has no envelope."""
     if request.relative.strip("/") and request.declaration is not None:
         text = _of_path(request, request.declaration)
     else:
@@ -55,7 +55,7 @@ def _of_fields(title: str, fields: Mapping[str, Field]) -> list[str]:
 
 
 def _token(path: Path) -> str:
-    """Whose token may ask, where that is not for policies alone to say."""
+    """Describe the path's token requirement if it differs from the normal policy check."""
     if path.unauthenticated:
         return "None is needed."
     if path.any_token:

@@ -1,29 +1,32 @@
-"""Secrets that are made outside the store: noted before they are made, leased when they are there.
+"""Intents: write-ahead records for secrets that are created in an external system and then leased.
 
-A node may stop at any instant. An account that was made just before that would live on in the other system, and nobody
-would know of it. So an engine that makes accounts does it in this order:
+A node may stop at any instant. An account created just before that would remain in the external system, untracked. An
+engine therefore creates accounts in this order:
 
     intent = engine.system.intend(request, Secret(SECRET.name, ttl=role.ttl, internal={"user": name}), wait_seconds=10)
-    await intent.begin()        # what is about to be made, and how it is removed, is stored
-    ...                         # there: begin a transaction that the other system ends by itself after `wait_seconds`
-    await intent.check()        # this node is still the active one, and nobody has begun to remove the account
-    ...                         # there: make the account and commit
-    return await intent.settle({"username": name, "password": password})    # the lease, and the answer
+    await intent.begin()        # store what will be created, and how to revoke it
+    ...                         # external: begin a transaction that the system aborts after `wait_seconds`
+    await intent.check()        # this node is still active, and revocation of the account has not started
+    ...                         # external: create the account and commit
+    return await intent.settle({"username": name, "password": password})    # store the lease, build the response
 
-`intend` decides the lease and refuses callers who cannot have one, so `lease_id`, `ttl` and `expire_time` are known
-before anything exists. `begin` and all that the other system undoes unless it is committed may go side by side: only
-the commit has to come after `check`.
-An error that is raised on the way needs no care: what was begun and not settled is removed by
-the `revoke` of its `SecretType` a minute later, by whichever node is active then. If certainly nothing was made, or it
-was removed again, `drop` spares that.
+`intend` computes the lease and rejects callers who cannot hold one, so `lease_id`, `ttl` and `expire_time` are known
+before anything exists. `begin` may run concurrently with any uncommitted work in the external system: only the commit
+has to follow `check`.
 
-Whoever removes it stores its claim first and then waits `wait_seconds`. From then on `check` and `settle` refuse, and
-what passed `check` before has ended. So nothing can appear after it was removed. A system that cannot end a request by
-itself gets `again_seconds`: the removal runs once more after that time.
+Errors need no cleanup code. A minute later, whichever node is then active revokes an unsettled intent through the
+`revoke` handler of its `SecretType`. If it is certain that nothing was created, or that nothing remains, `drop` avoids
+that revocation.
 
-`revoke` therefore has to succeed for what does not exist, and for what it removed before.
+The revoking node first stores its claim and then waits `wait_seconds`. After the claim, `check` and `settle` fail, and
+after the wait, any work that had already passed `check` has finished. A secret therefore cannot appear after its
+revocation. For a system that cannot time out a request by itself, set `again_seconds`: revocation runs a second time
+after that delay.
 
-What an engine keeps in the store itself needs neither `begin` nor `check`: `settle` writes it and the lease together.
+`revoke` must therefore be idempotent, and must succeed for a secret that never existed.
+
+A secret that the engine keeps in the store needs neither `begin` nor `check`: `settle` writes it atomically with the
+lease.
 """
 
 from collections.abc import Callable
@@ -33,36 +36,36 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
 Write = Callable[[Transaction], None]
-"""Writes records of the engine's own in the same commit; gets the transaction as the engine's view sees it."""
+"""Writes the engine's own records in the same commit. It receives the transaction scoped to the engine's view."""
 
 
 class Intent(Protocol):
-    """A secret that is about to be made, with the lease that it will have."""
+    """A secret that is about to be created, with its future lease."""
 
     @property
     def lease_id(self) -> str:
-        """The id of the lease, which may be noted beside the account in the other system."""
+        """Return the lease ID, which the engine may record with the account in the external system."""
 
     @property
     def ttl(self) -> float:
-        """Seconds that the lease lasts, after all limits."""
+        """Return the lease's TTL in seconds, after all limits are applied."""
 
     @property
     def expire_time(self) -> float:
-        """When the lease ends, in Unix seconds. Removal comes a little later."""
+        """Return the lease's expiry in Unix seconds. Revocation follows shortly afterwards."""
 
     async def begin(self, write: Write | None = None) -> None:
-        """Store what is about to be made. Raises NotActive on a standby, and then nothing has happened."""
+        """Store the intent. On a standby, raise NotActive without any effect."""
 
     async def check(self) -> None:
-        """Raise Unavailable or NotActive unless the secret may still be made."""
+        """Raise Unavailable or NotActive unless the secret may still be created."""
 
     async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
-        """Store the lease in the place of the intent; the answer, with `data` and the lease.
+        """Replace the intent with a lease, and return a response with `data` and that lease.
 
-        Stores the `internal` of the secret as it is now. Raises Unavailable if it was claimed meanwhile, and
-        PermissionDenied if the token has gone: then it will be removed.
+        Stores the secret's current `internal` data. Raises Unavailable if the intent has been claimed for revocation,
+        and PermissionDenied if the token no longer exists. In both cases the secret will be revoked.
         """
 
     async def drop(self, write: Write | None = None) -> None:
-        """Forget what was begun, since nothing was made, or nothing is left of it."""
+        """Delete the intent, because nothing was created or nothing remains."""

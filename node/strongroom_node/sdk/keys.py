@@ -51,7 +51,7 @@ def check_key_algorithm(der: bytes) -> None:
 
 
 def is_pss_only(der: bytes) -> bool:
-    """Tell whether a key is restricted to RSASSA-PSS. A loaded key no longer has that information."""
+    """Return whether a key is restricted to RSASSA-PSS. A loaded key no longer has that information."""
     prefix = _BEFORE_OID.match(der)
     return prefix is not None and der.startswith(_RSASSA_PSS, prefix.end())
 

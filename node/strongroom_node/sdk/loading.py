@@ -8,7 +8,7 @@ _loaded: Final[set[str]] = set()
 
 
 async def load(name: str) -> None:
-    """Have a module loaded, on a thread: a node that did it on its loop would answer nobody, and lose an election."""
+    """Import a module in a thread. A slow import on the event loop would stall requests and cost leadership."""
     if name not in _loaded:
         await asyncio.to_thread(import_module, name)
         _loaded.add(name)

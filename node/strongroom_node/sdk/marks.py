@@ -1,9 +1,9 @@
-"""Counts single bytes in long texts."""
+"""Fast counting of single bytes in long inputs."""
 
 
 def count(text: bytes, mark: bytes, enough: int) -> int:
-    """The number of marks in a text, counted up to `enough`.
+    """Count the occurrences of a byte, stopping at `enough`.
 
-    Taking them out is how Python looks for a byte with the processor's vectors: 138 KB take 9 us, `bytes.count` 140.
+    `bytes.replace` uses a vectorized search: 138 KB take 9 us, compared with 140 us for `bytes.count`.
     """
     return len(text) - len(text.replace(mark, b"", enough))

@@ -1,4 +1,4 @@
-"""Mounts: secrets engines and auth methods at their paths, as the mount table keeps them."""
+"""Mount table entries for secrets engines and auth methods."""
 
 from typing import Any, Final
 
@@ -9,7 +9,7 @@ RUNNING_VERSION: Final = "v1.15.2+builtin.vault"
 
 
 class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The settings that `tune` changes. Durations are seconds, 0 meaning the system's."""
+    """The settings that `tune` changes. Durations are in seconds; 0 selects the system default."""
 
     default_lease_ttl: float = 0.0
     max_lease_ttl: float = 0.0
@@ -49,5 +49,5 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def storage_prefix(self) -> str:
-        """Where the mount's data lives below the barrier."""
+        """Return the prefix of the mount's data in storage."""
         return f"{'auth' if self.is_auth else 'logical'}/{self.uuid}/"

@@ -1,4 +1,4 @@
-"""Rules for names: of roles and keys in URLs, and of people who log in."""
+"""Validation and normalization of role and key names in URLs, and of usernames."""
 
 import re
 import unicodedata
@@ -22,26 +22,26 @@ NAME_MARKS: Final = "*?,/+ "
 
 
 def is_name(name: str) -> bool:
-    """True for ASCII letters, digits and `_`, with `.` and `-` inside."""
+    """Return whether a name consists of ASCII letters, digits and `_`, with `.` and `-` allowed inside."""
     return len(name) <= NAME_CHARACTERS_MAX and _NAME.fullmatch(name) is not None
 
 
 def checked_name(name: str) -> str:
-    """The name itself. Raises UnsupportedPath for an invalid one, so that none can leave its folder of the store."""
+    """Return the name, or raise UnsupportedPath if it is invalid, so that no name can escape its storage prefix."""
     if not is_name(name):
         raise UnsupportedPath
     return name
 
 
 def without_accents(text: str) -> str:
-    """The text as Active Directory compares it, but for case: `josé` is `jose` there (MS-ADTS, section 6.5)."""
+    """Strip accents, as Active Directory does to compare names: `josé` equals `jose` (MS-ADTS, section 6.5)."""
     if text.isascii():
         return text
     return "".join([letter for letter in unicodedata.normalize("NFKD", text) if not unicodedata.combining(letter)])
 
 
 def lower_case(username: str) -> str:
-    """The one lower case of a name that people type: a small sigma has two forms, and either may have been typed."""
+    """Return the canonical lower case of a username, whichever of the two lowercase sigmas was typed."""
     return username.replace("\u03c2", "\u03a3").replace("\u03c3", "\u03a3").lower()
 
 
@@ -60,18 +60,18 @@ def list_equivalent_spellings(username: str) -> tuple[str, ...]:
 
 
 def former_spellings(username: str) -> tuple[str, ...]:
-    """How identity may have named somebody who typed their name in capitals, or with the other sigma.
+    """Return the spellings under which identity may have stored a name typed in capitals or with the other sigma.
 
-    It lowers letter by letter, where a sigma at the end of a word has a form of its own.
+    Identity uses plain lowercasing, which gives a sigma at the end of a word its final form.
     """
     return tuple(each for each in (username, username.upper()) if lower_case(each) == lower_case(username))
 
 
 def kept_spellings(key: str, next_after: Callable[[str], list[str]]) -> list[str]:
-    """A percent-encoded name in lower case, then its spellings with other small sigmas that may be kept.
+    """Return a percent-encoded lowercase name, followed by its sigma variants that may be stored.
 
-    Any may differ: `lower` makes `νικοσ.παππας` of capitals. `next_after` lists the next key that is kept, so that only
-    beginnings of kept names are followed.
+    Any sigma may differ: `lower` turns capitals into `νικοσ.παππας`. `next_after` lists the next stored key, so that
+    only prefixes of stored names are explored.
     """
     first, *rest = key.replace("%CF%82", "%CF%83").split("%CF%83")
     found = [first]
@@ -82,10 +82,10 @@ def kept_spellings(key: str, next_after: Callable[[str], list[str]]) -> list[str
 
 
 def is_plain(username: str) -> bool:
-    """True for a user name without spaces around it and without characters that have a simpler form.
+    """Return whether a username has no surplus spaces and no characters that Unicode normalization would change.
 
-    Directories take ` ann`, `ann ` and full-width letters for `ann`. Here each would be another person, with an
-    entity, second factors and a count of failed logins of their own.
+    Directories treat ` ann`, `ann ` and full-width letters as `ann`. Here each would be a different user, with a
+    separate entity, MFA enrollment and count of failed logins.
     """
     if not (0 < len(username) <= NAME_CHARACTERS_MAX and username.isprintable()) or _PASSED_OVER.search(username):
         return False

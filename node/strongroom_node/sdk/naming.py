@@ -1,4 +1,4 @@
-"""Finds the names in declared paths that callers may spell in several ways, such as user names in any case."""
+"""Locates the names in declared paths that have several spellings, such as case-insensitive usernames."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -12,23 +12,23 @@ _PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
 
 
 class Named(NamedTuple):
-    """A declared path, the field that holds such a name, and the segments of the path where the name stands."""
+    """A declared path, the field that holds such a name, and the path segments that contain it."""
 
     path: Path
     field: str
     spelling: Spelling
 
     def read(self, captured: dict[str, str]) -> dict[str, str]:
-        """The values captured from the URL, with the name in its one spelling."""
+        """Return the values captured from the URL, with the name in canonical form."""
         return {**captured, self.field: self.path.fields[self.field].coerce(captured[self.field])}
 
     def written(self, captured: Mapping[str, str]) -> str:
-        """The path below the mount with these values filled in."""
+        """Return the mount-relative path with these values filled in."""
         return _PLACEHOLDER.sub(lambda found: captured[found[1]], self.path.pattern)
 
 
 def names_of(paths: Iterable[Path]) -> dict[int, Named]:
-    """The paths that have such a name, by `id(path)`, which every request looks up."""
+    """Return the paths that contain such a name, keyed by `id(path)` for a fast lookup on every request."""
     return {id(path): named for path in paths if (named := _named(path)) is not None}
 
 

@@ -1,4 +1,4 @@
-"""Path declarations, and finding the one that a request means."""
+"""Path declarations, and matching of requests against them."""
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
@@ -26,7 +26,7 @@ _VERBS = {
     Operation.SCAN: ("SCAN",),
 }
 VERBS = ("GET", "POST", "PUT", "PATCH", "DELETE", "LIST", "SCAN", "HELP")
-"""Verbs that any path may have. HEAD is for the few that declare it."""
+"""HTTP methods that any path may support. HEAD is limited to the few paths that declare it."""
 
 _PLACEHOLDER = re.compile(r"\{(\w+)([+*]?)\}")
 _VERBATIM = re.compile(r"[^{][^+*]*\{\w+\+\}")
@@ -36,44 +36,47 @@ _REST_OR_NOTHING = r"(?P<{0}>.*)"
 
 
 class Where(Enum):
-    """Which node of a cluster answers a path."""
+    """Which node of a cluster handles a path."""
 
-    USUAL = "usual"  # reads where they land, everything else the active node
-    ANY = "any"  # where it lands, whatever the operation: it changes nothing, or seldom
-    OWN = "own"  # each node for itself, about itself; never forwarded
-    ACTIVE = "active"  # the active node: it alone has it in memory, or it is done outside the store
+    USUAL = "usual"  # the receiving node handles reads, the active node everything else
+    ANY = "any"  # the receiving node, for any operation: the path rarely or never writes
+    OWN = "own"  # the receiving node, about its own state; never forwarded
+    ACTIVE = "active"  # the active node: the state is only in its memory, or the effect is outside the store
 
 
 @dataclass(frozen=True, slots=True)
 class Path:
-    """One pattern below a mount, with what may be done there.
+    """One URL pattern below a mount, with its fields and handlers.
 
-    `{name}` stands for one segment, `{name+}` for the rest of the path with slashes, `{name*}` also for nothing.
-    `create` defaults to `update`. `exists` (synchronous, over storage) tells create from update; without it every
-    write is an update. `arbitrary` paths take any fields (KV v1). `unrecorded` are names that no audit record has.
+    `{name}` matches one segment, `{name+}` the rest of the path including slashes, and `{name*}` also an empty rest.
+    `create` defaults to `update`. `exists` is a synchronous storage check that distinguishes create from update;
+    without it every write is an update. `arbitrary` paths accept any fields (KV v1). `unrecorded` names the fields that
+    are omitted from audit records.
 
-    `unauthenticated` needs no token. `any_token` needs a valid one and no policy: for what everybody may know of
-    themselves. `sudo` needs the sudo capability as well. Where only some operations do, declare the pattern twice.
+    `unauthenticated` needs no token. `any_token` needs a valid token but no policy, for information that all callers
+    may read about themselves. `sudo` also needs the sudo capability. If only some operations do, declare the pattern
+    twice.
 
-    `where` says which node answers; whatever opens a transaction on a standby is answered by the active node in the
-    end, so this is about cost and about what is kept in memory. A path that any node answers may write for some names,
-    such as roles that keep what they sign. `writes` says so, from the engine and the names in the URL: those requests
-    go to the active node at once, and nothing is begun twice. A wrong guess costs time only.
+    `where` selects the node that handles the path. A request that opens a transaction on a standby is forwarded to the
+    active node anyway, so the choice is about cost and in-memory state. A path that any node handles may write for some
+    names, such as roles that store what they sign. `writes` predicts this from the engine and the URL captures, so that
+    those requests are forwarded immediately and no work starts twice. A wrong prediction only costs time.
 
-    `answer` describes the data of an answer: to a read, or to an update of what cannot be read. Its `secret` fields are
-    those that nobody should see by accident. A `setting` is what operators configure, and `sys/settings` shows: what is
-    read there may be written back, and changes nothing then. It answers the fields that are not secret, and `answer`.
+    `answer` describes the response data of a read, or of an update if the path cannot be read. Its `secret` fields must
+    not be displayed by accident. A `setting` is operator configuration that `sys/settings` reports: writing back what
+    was read changes nothing. Its response consists of the non-secret fields and `answer`.
 
-    `record` gives the key of the record that a read rests on, in the engine's view, from the engine and the names in
-    the URL; None where there can be none. `sys/watch` compares its index: whatever changes the answer has to write it.
+    `record` maps the engine and the URL captures to the key, in the engine's view, of the record that a read depends
+    on, or to None if there can be none. `sys/watch` compares its index, so anything that changes the response must
+    write that record.
 
-    `again` answers a change that another node has made and could not answer any more, from `request.written` and the
-    store, and changes nothing. Who declares it does nothing but write to the store: if that did not happen, the request
-    is made anew.
+    `again` rebuilds the response to a write that another node committed but could not respond to. It uses
+    `request.written` and the store, and changes nothing. A path that declares it must have no effects outside the
+    store, because the request is retried if the write did not commit.
 
-    `bodies` are media types whose bodies the handler reads itself, from `request.body`; all others have fields. With
-    `verbatim` the rest of the path may have empty segments, as base64 in a URL does. No policy could hold for all its
-    spellings, so such a path is one without a token, and one `{name+}` ends it.
+    `bodies` lists media types that the handler reads itself from `request.body`; all others are decoded into fields.
+    With `verbatim`, the rest of the path may have empty segments, as base64 in a URL does. No policy could cover all
+    spellings of such a path, so it must be unauthenticated and end with a single `{name+}`.
 
     `body_bytes_max` rejects a larger body before it is decoded; 0 leaves the limit to the listener.
     """
@@ -106,14 +109,14 @@ class Path:
     description: str = ""
     body_bytes_max: int = 0
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
-    """The functions for the operations that there are."""
+    """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)
-    """Whether policies are asked, and a use of a limited token is counted."""
+    """Whether policies are checked, and a use of a limited-use token is counted."""
     effective_fields: frozenset[str] = field(init=False, repr=False, compare=False)
     """Names of the fields that a request may set without a warning."""
 
     def __post_init__(self) -> None:
-        """List the handlers once; every request looks for one. Raises ValueError for what cannot be declared."""
+        """Precompute the handler table that every request uses. Raises ValueError for an invalid declaration."""
         if self.verbatim and not (self.unauthenticated and _VERBATIM.fullmatch(self.pattern)):
             raise ValueError(f"{self.pattern} cannot be verbatim")
         if self.writes is not None and self.where is not Where.ANY:
@@ -147,26 +150,26 @@ class Path:
         object.__setattr__(self, "handlers", {name: handler for name, handler in given.items() if handler is not None})
 
     def handler(self, operation: Operation) -> Handler | None:
-        """The function for an operation, if there is one."""
+        """Return the handler of an operation, or None."""
         return self.handlers.get(operation)
 
     @property
     def verbs(self) -> tuple[str, ...]:
-        """What a client may ask for, in the words of HTTP."""
+        """Return the supported HTTP methods."""
         return tuple(dict.fromkeys(verb for operation in self.handlers for verb in _VERBS[operation]))
 
     @property
     def captures(self) -> tuple[str, ...]:
-        """Names of the fields that the URL fills."""
+        """Return the names of the fields that are captured from the URL."""
         return tuple(match[1] for match in _PLACEHOLDER.finditer(self.pattern))
 
     @property
     def all_fields(self) -> dict[str, Field]:
-        """The declared fields, with a plain text for every capture that declares none."""
+        """Return the declared fields, plus a `Text` field for every undeclared capture."""
         return {**{name: Text() for name in self.captures if name not in self.fields}, **self.fields}
 
     def expression(self) -> re.Pattern[str]:
-        """The pattern as a regular expression over the path below the mount, without a trailing slash."""
+        """Compile the pattern to a regular expression for the mount-relative path, without a trailing slash."""
         parts, at = [], 0
         for match in _PLACEHOLDER.finditer(self.pattern):
             parts.append(re.escape(self.pattern[at : match.start()]))
@@ -181,7 +184,7 @@ class PathTable:
     """The declared paths of one engine, ready to be matched in order."""
 
     def __init__(self, paths: tuple[Path, ...]) -> None:
-        """Sort the patterns by their first literal segment, keeping their order."""
+        """Group the patterns by their first literal segment, preserving their order."""
         self.paths = paths
         self._by_head: dict[str, list[tuple[re.Pattern[str], Path]]] = {}
         self._any: list[tuple[int, re.Pattern[str], Path]] = []
@@ -198,10 +201,10 @@ class PathTable:
         self._rest = [(e, p) for _, e, p in self._any]
 
     def match(self, relative: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
-        """The first declared path that fits, with what the URL captured.
+        """Return the first matching path and its URL captures.
 
-        A trailing slash is dropped for LIST and SCAN. A pattern that fits but lacks the operation is kept as second
-        best, so that a later pattern with the operation wins.
+        A trailing slash is dropped for LIST and SCAN. A matching pattern that lacks the operation is only a fallback,
+        so that a later pattern with the operation wins.
         """
         if relative.endswith("/") and operation in LISTS:
             relative = relative[:-1]

@@ -1,4 +1,4 @@
-"""Why a file with a certificate or a key cannot be used: OpenSSL reports only that it cannot."""
+"""Explains why a certificate or key file is unusable; OpenSSL reports only that loading failed."""
 
 import os
 import re
@@ -12,9 +12,9 @@ _BYTES_MAX: Final = 1 << 20
 
 
 def fault_of(path: str | os.PathLike[str], wanted: str) -> str:
-    """A sentence that begins with the path; empty if the file can be read and holds PEM of the wanted kind."""
+    """Return an error message that starts with the path, or "" if the file holds PEM of the wanted type."""
     try:
-        with open(path, "rb") as file:  # noqa: PTH123  -- the command line reads this too, and pathlib costs it 5 ms
+        with open(path, "rb") as file:  # noqa: PTH123  -- the CLI imports this module, and pathlib adds 5 ms
             data = file.read(_BYTES_MAX)
     except OSError as error:
         return f"{path}: {error.strerror}"
@@ -22,7 +22,7 @@ def fault_of(path: str | os.PathLike[str], wanted: str) -> str:
 
 
 def fault_in(data: bytes, name: str, wanted: str) -> str:
-    """The same for bytes that were read already. `name` says where they come from."""
+    """Check bytes that were already read, like `fault_of`. `name` identifies their source."""
     found = [label.decode() for label in _LABEL.findall(data)]
     if any(label.endswith(wanted) for label in found):
         return ""

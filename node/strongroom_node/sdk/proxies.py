@@ -1,6 +1,6 @@
-"""Which proxy stands on the way to a server: `HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`, as Go's programs read them. Pure.
+"""Proxy selection from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, following Go's rules. Does no I/O.
 
-Not aiohttp's `trust_env`, which also takes passwords out of `~/.netrc`, and knows no networks.
+aiohttp's `trust_env` is not used, because it also reads passwords from `~/.netrc` and does not support CIDR blocks.
 """
 
 from collections.abc import Mapping
@@ -14,7 +14,7 @@ Address = IPv4Address | IPv6Address
 
 
 def proxy_for(url: str, settings: Mapping[str, str]) -> str | None:
-    """The proxy for an address, or None. `settings` are as `urllib.request.getproxies_environment` finds them."""
+    """Return the proxy for a URL, or None. `settings` comes from `urllib.request.getproxies_environment`."""
     parts = urlsplit(url)
     proxy, host = settings.get(parts.scheme, ""), (parts.hostname or "").rstrip(".")
     address = _address(host)
@@ -27,7 +27,7 @@ def proxy_for(url: str, settings: Mapping[str, str]) -> str | None:
 
 
 def _is_meant(entry: str, host: str, address: Address | None, port: int | None) -> bool:
-    """Whether an entry of `NO_PROXY` is of a host: `*`, its address or network, its name, or a domain above it."""
+    """Return whether a `NO_PROXY` entry matches a host: `*`, its address or network, its name, or a parent domain."""
     entry = entry.strip()
     if entry.count(":") == 1 or "]:" in entry:
         entry, _, wanted = entry.rpartition(":")

@@ -1,4 +1,4 @@
-"""QR codes (ISO/IEC 18004) of short texts, as PNG: what authenticator apps read an `otpauth://` URL from.
+"""QR codes (ISO/IEC 18004) as PNG images, for the `otpauth://` URLs that authenticator apps scan.
 
 Byte mode, error correction level M (15 % of a code may be unreadable), versions 1 to 20.
 """
@@ -12,14 +12,14 @@ from itertools import pairwise
 from typing import Final
 
 QUIET_MODULES: Final = 4
-"""Light modules that a reader needs on every side (section 5.3.8)."""
+"""Width of the quiet zone that a scanner needs on every side, in modules (section 5.3.8)."""
 
 PIXELS_MAX: Final = 2048
-"""Per side: what a poster needs. Making it takes 10 ms."""
+"""Per side, enough for a poster. Rendering that size takes 10 ms."""
 
 _BLOCKS: Final = (1, 1, 1, 2, 2, 4, 4, 4, 5, 5, 5, 8, 9, 9, 10, 10, 11, 13, 14, 16)
 _CORRECTIONS: Final = (10, 16, 26, 18, 24, 16, 18, 22, 22, 26, 30, 22, 22, 24, 24, 28, 28, 26, 26, 26)
-"""For each version how many blocks it has at level M, and how many correction bytes each of them (table 9)."""
+"""The number of blocks of each version at level M, and the error correction bytes per block (table 9)."""
 
 _LEVEL_M: Final = 0b00
 _BYTE_MODE: Final = 0b0100
@@ -44,25 +44,25 @@ Put = Callable[[int, int, bool], None]
 
 
 class QRImpossible(ValueError):
-    """The text is too long, or the image too small for it; the message tells the bounds."""
+    """The text is too long, or the image is too small for it. The message states the limits."""
 
 
 def png(text: str, pixels: int) -> bytes:
-    """The code of a text as a square PNG with that many pixels a side. Takes some 20 ms. Raises QRImpossible."""
+    """Render a text as a square PNG with `pixels` per side. Takes about 20 ms. Raises QRImpossible."""
     rows = encode(text)
     size = len(rows) + 2 * QUIET_MODULES
     if not size <= pixels <= PIXELS_MAX:
         raise QRImpossible(f"an image of this code has between {size} and {PIXELS_MAX} pixels a side")
     scale = pixels // size
     before = (pixels - len(rows) * scale) // 2
-    blank = bytes(1 + (pixels + 7) // 8)  # each line begins with the number of its filter, 0
+    blank = bytes(1 + (pixels + 7) // 8)  # each scanline starts with its filter type, 0
     lines = [blank] * before
     for row in rows:
         dark = "".join("1" * scale if module else "0" * scale for module in row)
         bits = ("0" * before + dark).ljust(8 * (len(blank) - 1), "0")
         lines += [b"\0" + int(bits, 2).to_bytes(len(blank) - 1, "big")] * scale
     lines += [blank] * (pixels - len(lines))
-    # One bit a pixel, looked up in a palette, so that 0 is light.
+    # One bit per pixel, with a palette in which 0 is light.
     header = struct.pack(">IIBBBBB", pixels, pixels, 1, 3, 0, 0, 0)
     chunks = (
         (b"IHDR", header),
@@ -76,7 +76,7 @@ def png(text: str, pixels: int) -> bytes:
 
 
 def encode(text: str) -> Rows:
-    """The modules of the smallest code that holds a text. Raises QRImpossible."""
+    """Return the modules of the smallest QR code that holds the text. Raises QRImpossible."""
     data = text.encode()
     version = _version_for(len(data))
     codewords = _interleaved(_padded(data, version), version)
@@ -92,7 +92,7 @@ def encode(text: str) -> Rows:
 
 @cache
 def _data_bytes(version: int) -> int:
-    """How many bytes are left for mode, length and data: modules that no pattern takes, without the corrections."""
+    """Return the bytes available for mode, length and data, excluding function patterns and error correction."""
     _, fixed = _patterns(version)
     return sum(row.count(0) for row in fixed) // 8 - _BLOCKS[version - 1] * _CORRECTIONS[version - 1]
 
@@ -109,7 +109,7 @@ def _version_for(length: int) -> int:
 
 
 def _padded(data: bytes, version: int) -> bytes:
-    """Mode (half a byte), length, data, four zeros as their end, and filling."""
+    """Encode the mode (4 bits), length, data, terminator (4 zero bits) and padding."""
     size, count_bytes = _data_bytes(version), _count_bytes(version)
     bits = (_BYTE_MODE << 8 * count_bytes | len(data)) << 8 * len(data) | int.from_bytes(data, "big")
     begun = (bits << 4).to_bytes(1 + count_bytes + len(data), "big")
@@ -117,7 +117,7 @@ def _padded(data: bytes, version: int) -> bytes:
 
 
 def _interleaved(data: bytes, version: int) -> bytes:
-    """The data cut into blocks, each with its corrections; then the first byte of each, the second, and so on."""
+    """Split the data into blocks, compute their error correction bytes, and interleave the blocks byte by byte."""
     count, corrections = _BLOCKS[version - 1], _CORRECTIONS[version - 1]
     short, longer = divmod(len(data), count)
     blocks, at = [], 0
@@ -132,7 +132,7 @@ def _interleaved(data: bytes, version: int) -> bytes:
 
 
 def _times(left: int, right: int) -> int:
-    """Product in GF(256) modulo x^8 + x^4 + x^3 + x^2 + 1."""
+    """Multiply in GF(256) modulo x^8 + x^4 + x^3 + x^2 + 1."""
     product = 0
     while right:
         product ^= left if right & 1 else 0
@@ -143,7 +143,7 @@ def _times(left: int, right: int) -> int:
 
 @cache
 def _generator(degree: int) -> bytes:
-    """Coefficients of (x - 1)(x - 2)(x - 4)..., without the first, which is 1."""
+    """Return the coefficients of (x - 1)(x - 2)(x - 4)..., without the leading 1."""
     found, root = [1], 1
     for _ in range(degree):
         found = [left ^ _times(right, root) for left, right in zip([*found, 0], [0, *found], strict=True)]
@@ -152,7 +152,7 @@ def _generator(degree: int) -> bytes:
 
 
 def _corrections(block: bytes, count: int) -> bytes:
-    """Reed-Solomon: the rest of dividing the block by the generator."""
+    """Return the Reed-Solomon bytes: the remainder of the block divided by the generator polynomial."""
     rest = bytearray(count)
     generator = _generator(count)
     for byte in block:
@@ -167,7 +167,7 @@ def _corrections(block: bytes, count: int) -> bytes:
 
 
 def _patterns(version: int) -> tuple[Rows, Rows]:
-    """An empty code with all that does not depend on the text, and which of its modules are taken by that."""
+    """Return an empty code with its function patterns, and a map of the modules that they occupy."""
     size = 17 + 4 * version
     rows, fixed = [bytearray(size) for _ in range(size)], [bytearray(size) for _ in range(size)]
 
@@ -178,7 +178,7 @@ def _patterns(version: int) -> tuple[Rows, Rows]:
     for at in range(size):  # timing
         put(6, at, at % 2 == 0)
         put(at, 6, at % 2 == 0)
-    for y, x in ((3, 3), (3, size - 4), (size - 4, 3)):  # finders, with their light frames
+    for y, x in ((3, 3), (3, size - 4), (size - 4, 3)):  # finder patterns and their separators
         _put_rings(put, y, x, (True, True, False, True, False))
     centres = _alignment(version)
     for y, x in {(y, x) for y in centres for x in centres} - {(6, 6), (6, size - 7), (size - 7, 6)}:
@@ -194,7 +194,7 @@ def _patterns(version: int) -> tuple[Rows, Rows]:
 
 
 def _put_rings(put: Put, y: int, x: int, rings: tuple[bool, ...]) -> None:
-    """Squares around a centre, the innermost first; True for dark ones."""
+    """Draw concentric squares around a center, innermost first. True means dark."""
     across = range(1 - len(rings), len(rings))
     for dy in across:
         for dx in across:
@@ -202,7 +202,7 @@ def _put_rings(put: Put, y: int, x: int, rings: tuple[bool, ...]) -> None:
 
 
 def _alignment(version: int) -> list[int]:
-    """Where centres of alignment patterns are, in both directions (annex E)."""
+    """Return the coordinates of the alignment pattern centers, which apply to both axes (annex E)."""
     if version == 1:
         return []
     size, gaps = 17 + 4 * version, version // 7 + 1
@@ -211,7 +211,7 @@ def _alignment(version: int) -> list[int]:
 
 
 def _with_check(value: int, check_bits: int, polynomial: int) -> int:
-    """A value followed by its BCH code."""
+    """Return the value followed by its BCH code."""
     rest = value << check_bits
     while rest.bit_length() > check_bits:
         rest ^= polynomial << rest.bit_length() - check_bits - 1
@@ -219,7 +219,7 @@ def _with_check(value: int, check_bits: int, polynomial: int) -> int:
 
 
 def _put_format(put: Put, size: int, mask: int) -> None:
-    """Level and mask, twice, and the one module that is always dark."""
+    """Draw both copies of the format information (level and mask), and the module that is always dark."""
     information = _with_check(_LEVEL_M << 3 | mask, 10, 0x537) ^ 0x5412
     around = (*range(6), 7, 8)
     for number in range(15):
@@ -234,7 +234,7 @@ def _put_format(put: Put, size: int, mask: int) -> None:
 
 
 def _places(fixed: Rows) -> Iterator[tuple[int, int]]:
-    """Free modules in the order of the data: pairs of columns from the right, up and down in turn."""
+    """Yield the free modules in data order: column pairs from the right, alternately upward and downward."""
     size = len(fixed)
     rights = [*range(size - 1, 6, -2), *range(5, 0, -2)]
     for number, right in enumerate(rights):
@@ -245,7 +245,7 @@ def _places(fixed: Rows) -> Iterator[tuple[int, int]]:
 
 
 def _masked(rows: Rows, fixed: Rows, number: int) -> Rows:
-    """The code with one of the masks over its data, and told so."""
+    """Return the code with a mask applied to its data and recorded in its format information."""
     mask, size = _MASKS[number], len(rows)
     masked = [
         bytearray(bit ^ (not taken and mask(y, x)) for x, (bit, taken) in enumerate(zip(row, takens, strict=True)))
@@ -264,7 +264,7 @@ _LIKE_FINDER: Final = re.compile(rb"(?=\0{4}\x01\0\x01{3}\0\x01|\x01\0\x01{3}\0\
 
 
 def _penalty(rows: Rows) -> int:
-    """How hard a code is to read (section 7.8.3): long runs, squares, false finders, too much dark or light."""
+    """Score how hard a code is to scan (section 7.8.3): long runs, squares, false finders, dark/light imbalance."""
     size = len(rows)
     total = 0
     for line in (*rows, *(bytearray(column) for column in zip(*rows, strict=True))):

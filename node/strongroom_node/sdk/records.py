@@ -1,13 +1,13 @@
-"""Records that an engine keeps under names, such as roles, and the paths that manage them.
+"""Named records of an engine, such as roles, and the paths that manage them.
 
-A kind of record is declared once, with the folder it lies in. What is left to write is its fields and its rules:
+Declare a record type once, with its storage prefix. Only its fields and validation rules remain to be written:
 
     class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         ttl: float = 0.0
 
     ROLES: Final = Records("role/", Role)
 
-    def _changed(before: Role | None, request: Request) -> Role:
+    def _update_role(before: Role | None, request: Request) -> Role:
         role = updated(before or Role(), request)
         if role.ttl > DAY:
             raise BadRequest("ttl is at most a day")
@@ -16,21 +16,21 @@ A kind of record is declared once, with the folder it lies in. What is left to w
     PATHS = ROLES.paths(
         "roles/{name}",
         fields={"name": Text("Name of the role."), "ttl": Duration("How long credentials last.")},
-        decide=_changed,
+        decide=_update_role,
         describe=msgspec.structs.asdict,
         help="Manage roles.",
         list_help="List roles.",
     )
 
-These are two paths: `roles` lists names in pages, `roles/<name>` reads, writes and deletes a record.
+This declares two paths: `roles` lists names with pagination, and `roles/<name>` reads, writes and deletes a record.
 
 - The engine reads a role with `ROLES.get(engine.view, name)`, or with `ROLES.get(tx, name)` inside a transaction.
-- Of some kinds a mount has one record: `Records("config", Config).paths("config", ...)` has no name and no list.
-- A write that waits for something (another server, a key that is made) is a handler of its own, given as `write`. It
-  waits first and ends with `await ROLES.change(engine, request, decide)`. Other handlers can be replaced likewise.
-- What changes together with a record, or forbids its change, belongs in `on_change`, which runs in the transaction.
-- A new field of a stored record needs a default: every later version opens what this one stored.
-- `tests/support/record_suite.py` has an example of each kind, and tries them all.
+- A singleton record has no name and no list: `Records("config", Config).paths("config", ...)`.
+- A write that must await something (another server, key generation) needs its own handler, passed as `write`. It awaits
+  first and finishes with `await ROLES.change(engine, request, decide)`. Other handlers can be replaced too.
+- Dependent writes, and checks that can veto a change, belong in `on_change`, which runs in the transaction.
+- A new field of a stored record needs a default, because every later version must decode what this one stored.
+- `tests/support/record_suite.py` has an example of each record type, and tests them all.
 """
 
 from bisect import bisect_right
@@ -55,18 +55,18 @@ T = TypeVar("T")
 Struct = TypeVar("Struct", bound=msgspec.Struct)
 
 Decide = Callable[[T | None, Request], T]
-"""The record that a write leads to, from the one before and the request. Pure. Raises BadRequest."""
+"""Computes the new record from the previous one and the request, without side effects. Raises BadRequest."""
 OnChange = Callable[[Transaction, str, T | None, T | None], None]
-"""Gets the key, and the record before and after; None for one that is not there. Raises BadRequest to forbid it."""
+"""Receives the key and the old and new records (None if absent). Raises BadRequest to veto the change."""
 
 ROLES_MAX: Final = 10_000
-"""Roles of a mount that makes accounts in other systems. Whoever has more writes them by mistake."""
+"""Maximum roles of a mount that creates accounts in external systems. More than this indicates a mistake."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class Records(Generic[T]):
-    """One kind of record in a folder of the store. A folder without a slash at its end is the only record itself."""
+    """One record type under a storage prefix. A `folder` without a trailing slash is the key of a singleton record."""
 
     def __init__(
         self,
@@ -83,11 +83,15 @@ class Records(Generic[T]):
         decode: Callable[[bytes], T] | None = None,
         count_max: int = 0,
     ) -> None:
-        """`field` has the name in a URL; `key` makes it the last part of a storage key, or raises UnsupportedPath.
+        """Declare a record type.
 
-        `name_of` undoes `key` where that writes a name in other characters. Records that are `built_in` are there, by
-        their keys, as long as nothing else is stored there; that of a mount's only record is "".
-        With `count_max` the paths refuse to make more; those that there are can be written.
+        `field` is the URL capture that holds the name. `key` converts the name to the last segment of a storage key, or
+        raises UnsupportedPath. `name_of` is the inverse of a `key` that encodes names.
+
+        `built_in` holds default records by key, which apply while nothing is stored under that key. The key of a
+        singleton is "".
+
+        At `count_max` records, the paths reject new records but still update existing ones.
         """
         self.folder = folder
         self.decode: Callable[[bytes], T] = decode or msgspec.msgpack.Decoder(kind).decode
@@ -101,12 +105,12 @@ class Records(Generic[T]):
         self._count_max = count_max
 
     def get(self, source: StorageView | Transaction, key: str = "") -> T | None:
-        """The record under a key, as a view or a transaction sees it."""
+        """Return the record under a key, as seen by a view or a transaction."""
         found = source.get_checked(self.folder + key, self.decode)
         return self._built_in.get(key) if found is None else found
 
     def put(self, tx: Transaction, key: str, before: T | None, after: T | None) -> None:
-        """Write a record, or delete it if `after` is None, with everything that changes with it."""
+        """Write a record, or delete it if `after` is None, after running `on_change`."""
         if self._on_change is not None:
             self._on_change(tx, key, before, after)
         if after is None:
@@ -115,37 +119,37 @@ class Records(Generic[T]):
             tx.put(self.folder + key, self._encode(after))
 
     def names(self, source: StorageView | Transaction, after: str = "", limit: int = -1) -> "list[str]":
-        """Names in their order: those greater than `after`, at most `limit` (-1: all)."""
+        """Return the sorted names that follow `after`, at most `limit` of them (-1 for all)."""
         if self._name_of is None:
             page = source.list_page(self.folder, after, limit)
             names = sorted({*page, *self._built_in}) if self._built_in else page
         else:
-            names = sorted(map(self._name_of, source.list_page(self.folder)))  # keys may have another order than names
+            names = sorted(map(self._name_of, source.list_page(self.folder)))  # keys may sort differently from names
         return names[bisect_right(names, after) :][: limit if limit > 0 else None]
 
     def all(self, source: StorageView | Transaction) -> dict[str, T]:
-        """Every record, by its key."""
+        """Return all records by key."""
         found = {key: self.get(source, key) for key in (*source.list_page(self.folder), *self._built_in)}
         return {key: record for key, record in found.items() if record is not None}
 
     def key(self, request: Request) -> str:
-        """The key of the record that a request names. Raises UnsupportedPath for what cannot be a name."""
+        """Return the key of the record that a request names. Raises UnsupportedPath for an invalid name."""
         return self._key(request.fields[self._field]) if self.folder.endswith("/") else ""
 
     def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> "list[str]":
-        """Keys of the records that a name has with either small sigma, `key` first; only `key` if it has none."""
+        """Return the stored keys that match `key` with either lowercase sigma, `key` first, or else just `key`."""
         if self._name_of is None or "%CF%8" not in key or engine.tells_case:
             return [key]
         keys = kept_spellings(key, lambda start: source.list_page(self.folder, start, 1))
         return [each for each in keys if self.get(source, each) is not None] or [key]
 
     def find(self, engine: Any, request: Request) -> T | None:
-        """The record that a request names."""
+        """Return the record that a request names, or None."""
         view = self._view(engine)
         return self.get(view, self.keys(engine, view, self.key(request))[0])
 
     async def change(self, engine: Any, request: Request, decide: Decide[T]) -> T:
-        """Write what `decide` makes of the record that a request names, and return it."""
+        """Apply `decide` to the record that a request names, then store and return the result."""
         key = self.key(request)
         with self._view(engine).transaction() as tx:
             key = self.keys(engine, tx, key)[0]
@@ -167,11 +171,11 @@ class Records(Generic[T]):
         return None
 
     async def list(self, engine: Any, request: Request) -> Response | None:
-        """A page of the names."""
+        """Return one page of record names."""
         return listing(self.names(self._view(engine), *request.page))
 
     def exists(self, engine: Any, request: Request) -> bool:
-        """True if the record that a request names exists."""
+        """Return whether the record that a request names exists."""
         return self.find(engine, request) is not None
 
     def paths(
@@ -179,24 +183,24 @@ class Records(Generic[T]):
         pattern: str,
         *,
         fields: Mapping[str, Field],
-        help: str,  # noqa: A002 -- as `Path` calls it
+        help: str,  # noqa: A002 -- the name that `Path` uses
         describe: Callable[[T], dict[str, Any]] | None = None,
         decide: Decide[T] | None = None,
         read: Handler | None = None,
         write: Handler | None = None,
         delete: Handler | None = None,
-        list: Handler | None = None,  # noqa: A002 -- as `Path` calls it
+        list: Handler | None = None,  # noqa: A002 -- the name that `Path` uses
         list_help: str = "",
         has_create: bool = False,
         answer: Mapping[str, Field] | None = None,
         setting: bool = True,
     ) -> tuple[Path, ...]:
-        """The path that lists the names, and the one that reads, writes and deletes a record.
+        """Return the path that lists the names, and the path that reads, writes and deletes a record.
 
-        `describe` makes the answer to a read: it leaves out what is secret. With `has_create` a policy needs `create`
-        for new records and `update` for others, else `update` for both; Vault decides that path by path. A mount's only
-        record is not listed, and cannot be deleted unless `delete` is given. `answer` and `setting` are as in `Path`:
-        what `describe` shows is a setting, unless it says otherwise.
+        `describe` builds the data of a read response and must omit secrets. With `has_create`, a policy needs `create`
+        for new records and `update` for existing ones; otherwise it needs `update` for both. Vault decides this per
+        path. A singleton is not listed, and cannot be deleted unless `delete` is given. `answer` and `setting` are as
+        in `Path`: the output of `describe` is a setting unless `setting` is False.
         """
         is_folder = self.folder.endswith("/")
         update = write if decide is None else partial(self._write, decide)
@@ -233,19 +237,19 @@ class Records(Generic[T]):
         return None
 
     async def _again(self, engine: Any, request: Request) -> Response | None:
-        """Answer a change that has happened, which says nothing. Raises NotFound if it was another."""
+        """Return the empty response of a committed write. Raises NotFound if the request did not write this record."""
         if self._view(engine).prefix + self.folder + self.key(request) not in request.written:
             raise NotFound
         return None
 
 
 def with_whole_seconds(data: dict[str, Any]) -> dict[str, Any]:
-    """The data of an answer with durations as integers: clients in Go, such as Terraform, refuse 3600.0."""
+    """Return response data with durations as integers, because Go clients such as Terraform reject 3600.0."""
     return {name: int(value) if isinstance(value, float) else value for name, value in data.items()}
 
 
 def updated(record: Struct, request: Request, **changes: Any) -> Struct:
-    """The record with those fields of the request that it has under the same names, and with further changes."""
+    """Return a copy of the record with the request's fields of the same names and `changes` applied."""
     given = {name: value for name, value in request.fields.items() if name in record.__struct_fields__}
     tuples = {name: tuple(value) for name, value in given.items() if isinstance(value, list)}
     return msgspec.structs.replace(record, **{**given, **tuples, **changes})

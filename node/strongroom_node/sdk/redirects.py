@@ -1,11 +1,11 @@
-"""Checks the addresses to which a browser may return after a login."""
+"""Validation of the redirect URIs to which a browser may return after a login."""
 
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 
 def is_redirect(registered: str, asked: str) -> bool:
-    """True if users may be sent there. On the user's own machine any port will do (RFC 8252, section 7.3)."""
+    """Return whether a requested URI matches a registered one. Loopback allows any port (RFC 8252, section 7.3)."""
     if registered == asked:
         return True
     try:

@@ -1,4 +1,4 @@
-"""A request on its way through the node."""
+"""The request as it passes through the node."""
 
 from collections.abc import AsyncIterator, Mapping
 from enum import StrEnum
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class Operation(StrEnum):
-    """What is asked of a path. LIST and SCAN paths end with a slash."""
+    """The operation requested on a path. LIST and SCAN paths end with a slash."""
 
     READ = "read"
     HEAD = "header"  # Vault's name for it, which audit records show
@@ -33,50 +33,50 @@ WRITES = frozenset({Operation.CREATE, Operation.UPDATE, Operation.PATCH})
 LISTS = frozenset({Operation.LIST, Operation.SCAN})
 
 _BLANK_BYTES_MAX: Final = 64
-"""White space that may stand before a JSON object."""
+"""Maximum whitespace before a JSON object."""
 
 
 def is_object(body: bytes) -> bool:
-    """True if a body looks like a JSON object, whatever its type says."""
+    """Return whether a body looks like a JSON object, regardless of its content type."""
     return body[:_BLANK_BYTES_MAX].lstrip().startswith(b"{")
 
 
 class Upload(Protocol):
-    """A body that is still on its way, of any size; it waits at the door until it is asked for.
+    """A streamed request body of any size, which is not read from the connection until it is iterated.
 
-    Reading raises an error, which the caller is told, if it does not arrive whole.
+    If the body arrives incomplete, reading raises an error that is returned to the caller.
     """
 
     @property
     def length(self) -> int | None:
-        """How many bytes were announced; None if that was not said."""
+        """Return the declared length in bytes, or None if the client declared none."""
         ...
 
     def __aiter__(self) -> AsyncIterator[bytes]:
-        """What arrives, in order."""
+        """Yield the chunks in order."""
         ...
 
 
 class Unread(Protocol):
-    """A body that is decoded when it is known who has sent it."""
+    """A request body whose decoding is deferred until the caller is authenticated."""
 
     def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
-        """True if the body has one of these types. Raises RequestTooLarge, as `read` does."""
+        """Return whether the body has one of these media types. Raises RequestTooLarge, as `read` does."""
         ...
 
     async def read(self, *, is_known: bool) -> dict[str, Any]:
-        """Its fields; only a small body may be that of somebody without a valid token. Raises RequestError."""
+        """Decode the body's fields. A caller without a valid token has a lower size limit. Raises RequestError."""
         ...
 
     async def pass_on(self) -> dict[str, Any]:
-        """What another node that gets the body needs beside it. Raises RequestError."""
+        """Return the fields that must accompany the raw body when it is forwarded. Raises RequestError."""
         ...
 
 
 class Call(msgspec.Struct):
-    """What came over HTTP. This is all that one node sends another of a request, in this order: new fields come last.
+    """A request as received over HTTP. It is forwarded between nodes in this field order, so add new fields last.
 
-    `path` is the whole path below `/v1/`. `data` is the decoded body, or the query of a read, list or delete.
+    `path` is the full path below `/v1/`. `data` is the decoded body, or the query of a read, list or delete.
     """
 
     operation: Operation
@@ -87,33 +87,33 @@ class Call(msgspec.Struct):
     remote_address: str = ""
     remote_port: int = 0
     headers: Mapping[str, str] = {}
-    """All that were sent. Engines and auth methods ask `header` instead."""
+    """All request headers. Engines and auth methods must use `header` instead."""
     query: dict[str, Any] = {}
     namespace: str = ""
     body: bytes = b""
     wrap_ttl: float = 0.0
     wrap_format: str = ""
     client_certificate: bytes = b""
-    """What the client showed in TLS, in DER. It has the key; whether to trust the certificate is for others to say."""
+    """The TLS client certificate in DER. The client has proved possession of the key, but trust is not yet verified."""
     client_chain: tuple[bytes, ...] = ()
-    """Further certificates that it sent along, in DER."""
+    """The other certificates that the client sent, in DER."""
 
     def __repr__(self) -> str:
-        """Without the token and what else is secret."""
+        """Omit the token and other secrets."""
         return f"<{type(self).__name__} {self.id}: {self.operation} {self.path}>"
 
 
 class Request(Call):
-    """A call, and what the steps of the pipeline find out about it.
+    """A `Call` with the state that the pipeline's steps add.
 
-    `relative` is the part of the path below the mount. `fields` are the declared fields that were given, in
-    their declared types; URL captures are among them and win over the body.
+    `relative` is the part of the path below the mount. `fields` holds the declared fields that the caller provided,
+    converted to their types. It includes URL captures, which take precedence over the body.
     """
 
     upload: Upload | None = None
-    """In place of `body` on the few paths that take one of any size."""
+    """Replaces `body` on the few paths that accept a body of any size."""
     unread: Unread | None = None
-    """What `data` is still to be made of; None if it is complete."""
+    """The body that has yet to be decoded into `data`; None once `data` is complete."""
 
     mount: "Mount | None" = None
     declaration: "Path | None" = None
@@ -122,28 +122,28 @@ class Request(Call):
     auth: "TokenEntry | None" = None
     identity_policies: tuple[str, ...] = ()
     is_allowed: bool | None = None
-    """What the policies said; None before they were asked."""
+    """The result of the policy check; None before the check."""
     granting_policies: tuple[str, ...] = ()
-    """Those that said so."""
+    """The policies that allowed the request."""
     page_limit: int = 0
-    """How many names policies let a list have; 0 for any number."""
+    """The maximum number of names that policies allow in a list response; 0 for no limit."""
     audited: Any = None
-    """What the audit keeps from the entry of a request to that of its answer."""
+    """State that the audit carries from the request entry to the response entry."""
     secret_data: dict[str, Any] = {}
     """For RENEW and REVOKE: the internal data that the engine stored with the lease."""
     index: int = 0
-    """Index of the newest change that this request made, 0 for none."""
+    """The index of this request's latest write; 0 if it wrote nothing."""
     lead: int = 0
-    """Of a request that another node has sent and can find in the log: the term of the lead in which it may write."""
+    """For a forwarded request that its sender can look up in the log: the leadership term in which it may write."""
     written: tuple[str, ...] = ()
-    """The keys of the store that this request has written on a node that could not answer it; see `Path.again`."""
+    """The storage keys that this request wrote on a node that then failed to respond; see `Path.again`."""
     is_forwarded: bool = False
-    """Whether another process has answered."""
+    """Whether another process handled the request."""
     increment: float = 0.0
-    """For RENEW: how many seconds the caller asks for; 0 when it did not say."""
+    """For RENEW: the requested increment in seconds; 0 if none was given."""
 
     def get(self, name: str, default: Any = None) -> Any:
-        """The field's value, else its declared default, else `default`."""
+        """Return the field's value, falling back to its declared default and then to `default`."""
         value = self.fields.get(name)
         if value is not None:
             return value
@@ -151,17 +151,17 @@ class Request(Call):
         return default if declared is None or declared.default is None else declared.default_value()
 
     def header(self, name: str) -> str:
-        """A header that the mount may see; empty if it was not sent, or holds the caller's token."""
+        """Return a passthrough header of the mount, or "" if it is absent or contains the caller's token."""
         passed = () if self.mount is None else self.mount.config.passthrough_request_headers
         value = self.headers.get(name, "") if name.lower() in (one.lower() for one in passed) else ""
         return "" if self.token and self.token in value else value
 
     @property
     def page(self) -> tuple[str, int]:
-        """`after` and `limit` of a LIST, as the store takes them; every limit below 1 means all."""
+        """Return `after` and `limit` of a LIST in the store's convention. Any limit below 1 means no limit."""
         limit = int(self.get("limit", -1))
         return str(self.get("after", "")), limit if limit > 0 else -1
 
     def has(self, name: str) -> bool:
-        """True if the caller gave the field."""
+        """Return whether the caller provided the field."""
         return name in self.fields

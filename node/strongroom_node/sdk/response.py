@@ -1,4 +1,4 @@
-"""What a request is answered with."""
+"""Response types."""
 
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
@@ -11,10 +11,10 @@ from strongroom_node.sdk.login import Renewal
 
 @dataclass(slots=True)
 class Secret:
-    """Asks the core to lease what the response hands out.
+    """Instructs the core to attach a lease to the response.
 
-    `ttl` and `max_ttl` are seconds, 0 meaning the mount's own; `internal` is stored with the lease and given
-    back on renewal and revocation; `kind` names the engine's `SecretType`.
+    `ttl` and `max_ttl` are in seconds; 0 selects the mount's value. `internal` is stored with the lease and passed back
+    on renewal and revocation. `kind` names the engine's `SecretType`.
     """
 
     kind: str
@@ -27,9 +27,9 @@ class Secret:
 
 @dataclass(slots=True)
 class Auth:
-    """The `auth` block of an answer: a token that was made or renewed, or the second factor that a login still needs.
+    """The `auth` block of a response: a created or renewed token, or the MFA requirement of a pending login.
 
-    `client_token` is empty where it must not be shown. `lease_duration` is seconds.
+    `client_token` is empty where it must not be revealed. `lease_duration` is in seconds.
     """
 
     client_token: str = field(default="", repr=False)
@@ -51,7 +51,7 @@ class Auth:
 
 @dataclass(slots=True)
 class WrapInfo:
-    """What stands in for a wrapped response. `ttl` is seconds, `creation_time` RFC 3339."""
+    """The `wrap_info` block that replaces a wrapped response. `ttl` is in seconds, `creation_time` in RFC 3339."""
 
     token: str = field(repr=False)
     accessor: str
@@ -62,28 +62,28 @@ class WrapInfo:
 
 
 class Pieces(Protocol):
-    """A body that is made while it is sent. Raises whatever keeps it from being made to its end.
+    """A response body that is produced while it is sent. Iteration raises if the body cannot be completed.
 
-    It holds nothing before the first piece is asked for.
+    It holds no resources until the first chunk is requested.
     """
 
     def __aiter__(self) -> AsyncIterator[bytes]:
-        """The pieces, in order; asked for as fast as the caller takes them.
+        """Yield the chunks in order, as fast as the client consumes them.
 
-        An empty one says that there is nothing yet. It keeps the connection, unless the server wants to end.
+        An empty chunk means that no data is ready yet. It keeps the connection open, unless the server is stopping.
         """
         ...
 
     def close(self) -> None:
-        """Let go of what it holds. Called once it has begun, whatever happens; idempotent."""
+        """Release the body's resources. Always called once iteration has started; must be idempotent."""
         ...
 
 
 @dataclass(slots=True)
 class Stream:
-    """A body of any size, outside the envelope.
+    """A response body of any size, outside the envelope.
 
-    One that breaks off cuts the connection, so that nobody takes it for whole.
+    If the stream fails, the connection is aborted so that the client cannot mistake the body for complete.
     """
 
     pieces: Pieces
@@ -94,9 +94,9 @@ JSON: Final = "application/json"
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """A finished answer, which listeners write out and nodes pass on to each other as it is.
+    """An encoded HTTP response, which listeners write and nodes relay unchanged.
 
-    With `pieces` the body is only the beginning, and the rest is made while it is sent.
+    With `pieces`, `body` is only the first part, and the rest is streamed.
     """
 
     status: int
@@ -106,43 +106,43 @@ class Answer(msgspec.Struct, frozen=True):
     pieces: Pieces | None = None
 
     def adding(self, headers: Mapping[str, str]) -> "Answer":
-        """The same with further headers; those that are there stay."""
+        """Return a copy with additional headers. Existing headers take precedence."""
         return Answer(self.status, self.body, self.content_type, {**headers, **(self.headers or {})}, self.pieces)
 
     def __repr__(self) -> str:
-        """Without what it says."""
+        """Omit the body and the headers."""
         return f"<Answer {self.status}>"
 
 
 class Response(msgspec.Struct):
-    """An engine's answer; `None` instead of a response means "done, nothing to say" (204).
+    """An engine's response. A handler returns `None` instead for success without content (204).
 
-    `flat` repeats `data` at the top level, as several `sys/` answers do. `missing` marks data that describes an
-    absence (404 with a full envelope, as a deleted KV v2 version). `status` overrides the usual code where
-    Vault does so too (a batch with failed items is 400 with data).
+    `flat` repeats `data` at the top level, as several `sys/` responses do. `missing` marks data that describes an
+    absence (404 with a full envelope, as for a deleted KV v2 version). `status` overrides the default code where Vault
+    does so too (a batch with failed items is 400 with data).
     """
 
     data: dict[str, Any] | None = None
     login: Renewal | None = None
-    """Of an auth method. The core makes a token of a `Login`, which `auth` then describes."""
+    """Set by an auth method. For a `Login`, the core creates a token and describes it in `auth`."""
     auth: Auth | None = None
     secret: Secret | None = None
     warnings: list[str] = msgspec.field(default_factory=list)
     wrap_info: WrapInfo | None = None
     wrap_ttl: float = 0.0
     raw: Answer | None = None
-    """Sent as it is, outside the envelope. Its headers belong into `headers`, which the mount may limit."""
+    """Sent unchanged, outside the envelope. Put its headers in `headers`, which the mount may restrict."""
     stream: Stream | None = None
     headers: dict[str, str] = msgspec.field(default_factory=dict)
     flat: bool = False
     missing: bool = False
     status: int = 0
     lease_duration: int = 0
-    """Seconds shown without a lease, as KV v1 does for `ttl`."""
+    """A duration in seconds that is reported without a lease, as KV v1 does for `ttl`."""
     accessor: str = ""
-    """Names what is inside without giving it away; told beside the wrapping token if the answer is wrapped."""
+    """Identifies the contents without revealing them; returned with the wrapping token if the response is wrapped."""
     source: object = None
-    """The decoded record that `data` is made of. A path that names the same object again tells the same data."""
+    """The decoded record that `data` was built from. For one path, the same object must imply the same data."""
     mount_type: str = ""
     """Set by the core."""
 
@@ -151,7 +151,7 @@ class Response(msgspec.Struct):
         self.warnings.append(message)
 
     def __repr__(self) -> str:
-        """Without what it tells."""
+        """Omit the contents."""
         return f"<Response {self.status or ''}>"
 
 
@@ -159,18 +159,18 @@ WARNING_HEADER: Final = "X-Strongroom-Warning"
 
 
 def done_with_warning(text: str) -> Response:
-    """Success without a body, where Vault tells no warnings: a header has it, which our command line prints."""
-    header = {WARNING_HEADER: ascii(text)[1:-1]}  # a text may have any characters, a header has not
+    """Return a 204 with the warning in a header, which our CLI prints. Use it where Vault returns no body."""
+    header = {WARNING_HEADER: ascii(text)[1:-1]}  # a header cannot hold arbitrary characters
     return Response(raw=Answer(204, content_type=""), warnings=[text], headers=header)
 
 
 def plain(value: object, status: int = 200, headers: dict[str, str] | None = None) -> Response:
-    """JSON as other people's software expects it, without our envelope."""
+    """Return plain JSON without the envelope, for third-party protocols."""
     return Response(raw=Answer(status, msgspec.json.encode(value)), headers=headers or {})
 
 
 def listing(keys: list[str], key_info: dict[str, Any] | None = None) -> Response | None:
-    """The answer to a LIST; `None` keys nothing: an empty list is answered as not found by the core."""
+    """Build a LIST response. The core turns an empty list into a 404."""
     data: dict[str, Any] = {}
     if keys:
         data["keys"] = keys

@@ -1,14 +1,15 @@
-"""Replacing the password of an account in another system, so that no stop and no outage leaves it unknown.
+"""Crash-safe password rotation for an account in an external system: no crash or outage loses the password.
 
-The next password is stored before the other system gets it, and replaces the one before when a login with it worked.
-Whoever finds a stored one goes on from there. `begin` and `next_step` decide, `rotate` does what they say:
+The next password is stored before it is sent to the external system, and replaces the previous one once a login with it
+succeeds. A rotation that finds a pending password resumes with it. `begin` and `next_step` hold the logic, and `rotate`
+performs the I/O:
 
     async def rotate_role(engine: DatabaseEngine, name: str) -> float | None:       # a task, see `sdk/tasks.py`
         await rotate(role.passwords, StaticUser(engine, name), engine.system.now)
         return engine.system.now() + role.period
 
-With two users that take turns, each rotation changes the one that is not given out, and then gives that out. So what a
-program has read works until the rotation after the next one.
+With two alternating users, each rotation changes the inactive user's password and then makes that user the current one.
+Credentials that a client has read therefore stay valid until the rotation after the next one.
 """
 
 from collections.abc import Callable
@@ -18,44 +19,44 @@ from typing import Final, Protocol, assert_never
 import msgspec
 
 REFUSALS_MAX: Final = 2
-"""The system may refuse a password for what is in it, so after so many refusals another one is made."""
+"""The system may reject a password for its content, so another one is generated after this many rejections."""
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A user of another system and its password."""
+    """A user of an external system and its password."""
 
     username: str
     password: str = ""
 
     def __repr__(self) -> str:
-        """Without the password."""
+        """Omit the password."""
         return f"<Account {self.username}>"
 
 
 class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The account that readers get, and a change that has begun. Stored by the engine, in a record of its own."""
+    """The account that clients read, and any pending change. The engine stores this in one of its own records."""
 
     given: Account
     other: Account | None = None
-    """The second of two users that take turns."""
+    """The inactive one of two alternating users."""
     next: str = ""
-    """The password that the account whose turn it is shall have, or may have already."""
+    """The pending password of the account being rotated, which may already be set in the external system."""
     refusals: int = 0
     changed_at: float = 0.0
     """When `given` was last changed, in Unix seconds."""
 
     @property
     def turn(self) -> Account:
-        """The account whose password changes."""
+        """Return the account that is rotated next."""
         return self.other or self.given
 
     def __repr__(self) -> str:
-        """Without passwords."""
+        """Omit the passwords."""
         return f"<Passwords {self.given.username}{', changing' if self.next else ''}>"
 
 
 class Step(Enum):
-    """What is to be done with the account whose turn it is, and the `next` password."""
+    """The next action for the account being rotated and its pending password."""
 
     SET = auto()
     LOG_IN = auto()
@@ -64,15 +65,15 @@ class Step(Enum):
 
 
 class RotationRefused(Exception):
-    """The other system refuses the password. The stored record says how to go on; try again later."""
+    """The external system rejected the password. Retry later; the stored record determines how to resume."""
 
 
 class PasswordRefused(Exception):
-    """The other system does not take a password, or lets nobody in with it."""
+    """The external system rejects a new password, or a login with it."""
 
 
 def begin(passwords: Passwords, made: str) -> tuple[Passwords, Step]:
-    """The record to store first, and the first step; `made` is a new password."""
+    """Return the record to store first, and the first step. `made` is a newly generated password."""
     if passwords.next:
         return passwords, Step.LOG_IN  # it may have been set before the node stopped
     return msgspec.structs.replace(passwords, next=made, refusals=0), Step.SET
@@ -81,7 +82,7 @@ def begin(passwords: Passwords, made: str) -> tuple[Passwords, Step]:
 def next_step(
     passwords: Passwords, done: Step, now: float, *, is_refused: bool, was_set: bool
 ) -> tuple[Passwords, Step]:
-    """The record to store, and the next step after one was done; `was_set` if the password was set in this run."""
+    """Return the record to store and the step after `done`. `was_set` says whether this run set the password."""
     if done is Step.SET and not is_refused:
         return passwords, Step.LOG_IN
     if done is Step.LOG_IN and not is_refused:
@@ -96,23 +97,23 @@ def next_step(
 
 
 class Keeper(Protocol):
-    """What an engine does for a rotation. Any other exception, such as SystemAway, ends it; the next one goes on."""
+    """The engine's side of a rotation. Any other exception, such as SystemAway, aborts it; the next one resumes."""
 
     def make_password(self) -> str:
-        """A new password, by the policy of the account."""
+        """Generate a password according to the account's password policy."""
 
     async def store(self, before: Passwords, after: Passwords) -> None:
-        """Store the record, unless somebody has written another one than `before` meanwhile: then raise."""
+        """Store `after`, or raise if the stored record is no longer `before`."""
 
     async def set_password(self, username: str, password: str) -> None:
         """Change the password. Raise PasswordRefused only if the account certainly does not have it."""
 
     async def log_in(self, username: str, password: str) -> None:
-        """Try the password. Raises PasswordRefused."""
+        """Verify the password by logging in. Raises PasswordRefused."""
 
 
 async def rotate(passwords: Passwords, keeper: Keeper, now: Callable[[], float]) -> Passwords:
-    """Begin a rotation, or go on with the one that has begun. Returns the record as it is stored afterwards.
+    """Start a rotation or resume the pending one, and return the stored record afterwards.
 
     Raises RotationRefused.
     """

@@ -1,4 +1,4 @@
-"""Tasks with an owner that sees them end."""
+"""Background tasks with an owner that awaits or cancels them."""
 
 import asyncio
 from collections import Counter
@@ -8,21 +8,21 @@ from typing import Any
 
 
 class Running:
-    """Work that goes on beside its owner, each piece under a name. The coroutines handle their own errors."""
+    """A set of named background tasks. The coroutines handle their own errors."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
         self._names: Counter[str] = Counter()
 
     def __contains__(self, name: str) -> bool:
-        """Whether something of this name is going on."""
+        """Return whether a task with this name is running."""
         return name in self._names
 
     def begin(self, name: str, work: Coroutine[Any, Any, None]) -> None:
-        """Begin a piece of work.
+        """Start a task in an empty context.
 
-        It has a context of its own. What a request counts as its writes, and the state that they may rest on, ends with
-        that request; work that one began, as a restore does, would be refused every write.
+        A request's context tracks its writes and the state that they may depend on, and is valid only during that
+        request. A task that inherited it, such as one started by a restore, would have every write rejected.
         """
         task = asyncio.get_running_loop().create_task(work, name=name, context=Context())
         self._tasks.add(task)
@@ -34,14 +34,14 @@ class Running:
         self._names -= Counter((task.get_name(),))
 
     async def join(self) -> bool:
-        """Wait for all of it; False if there was nothing."""
+        """Wait for all tasks to finish. Return False if there were none."""
         if not self._tasks:
             return False
         await asyncio.wait(self._tasks)
         return True
 
     async def stop(self) -> None:
-        """Cancel all of it and wait for its end."""
+        """Cancel all tasks and wait for them to finish."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()

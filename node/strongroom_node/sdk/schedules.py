@@ -1,4 +1,4 @@
-"""Times that operators write as a cron line, such as `0 3 * * SAT`, in UTC, and the window that each of them opens.
+"""Cron schedules in UTC, such as `0 3 * * SAT`, and the window that opens at each scheduled time.
 
 Source: crontab(5); https://developer.hashicorp.com/vault/docs/secrets/databases#schedule-based-static-role-rotation
 """
@@ -11,34 +11,34 @@ from typing import Final
 from cronsim import CronSim, CronSimError
 
 WINDOW_SECONDS_MIN: Final = 3600
-"""A shorter window could pass while a node or the other system is away."""
+"""A shorter window could be missed entirely while a node or the external system is down."""
 
 LINE_CHARACTERS_MAX: Final = 256
 
 
 class ScheduleInvalid(ValueError):
-    """The line is none of cron's, or no time is ever due by it; the message says why."""
+    """The cron expression is invalid or never fires. The message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """When something is due, and for how long after that it may be done; with a window of 0 it may be done at any time.
+    """A cron expression, and how long after each due time the work may run. A window of 0 means no limit.
 
-    Make it with `read_schedule` unless it was checked before.
+    Create it with `read_schedule` unless it has already been validated.
     """
 
     line: str
     window_seconds: float = 0.0
 
     def next_time(self, after: float) -> float:
-        """The first due time later than `after`, in Unix seconds."""
+        """Return the first due time after `after`, in Unix seconds."""
         return next(self._times(after, is_reverse=False)).timestamp()
 
     def is_open(self, now: float) -> bool:
-        """True if what is due may be done now: what missed its window waits for the next time."""
+        """Return whether due work may run now. Work that missed its window waits for the next one."""
         if not self.window_seconds:
             return True
-        latest = next(self._times(now + 1, is_reverse=True), None)  # earlier than the second after this one
+        latest = next(self._times(now + 1, is_reverse=True), None)  # + 1 includes the current second
         return latest is not None and now < latest.timestamp() + self.window_seconds
 
     def _times(self, begin: float, *, is_reverse: bool) -> Iterator[datetime]:
@@ -46,7 +46,7 @@ class Schedule:
 
 
 def read_schedule(line: str, window_seconds: float, now: float) -> Schedule:
-    """A schedule as an operator gave it. Raises ScheduleInvalid."""
+    """Parse and validate an operator's schedule. Raises ScheduleInvalid."""
     if len(line) > LINE_CHARACTERS_MAX or len(line.split()) != 5:
         raise ScheduleInvalid("a schedule has five fields: minute, hour, day of the month, month, day of the week")
     if window_seconds and window_seconds < WINDOW_SECONDS_MIN:

@@ -1,19 +1,19 @@
-"""One spelling for each path, so that policies, leases and limits cannot be avoided by writing a name differently."""
+"""Canonical paths, so that a different spelling of a name cannot bypass policies, leases or quotas."""
 
 from collections.abc import Callable
 from typing import NamedTuple
 
 
 def folded(text: str) -> str:
-    """The name in lower case, for comparing. The folded beginning of a name is the beginning of the folded name."""
-    return text.lower().replace("\u03c2", "\u03c3")  # `lower` makes a final sigma of the last one only
+    """Lowercase a name for comparison. Folding a prefix of a name gives a prefix of the folded name."""
+    return text.lower().replace("\u03c2", "\u03c3")  # `lower` gives the final sigma only at the end of a word
 
 
 class Spelling(NamedTuple):
-    """Where a path has a name with several spellings: the segments from `first` up to `last`.
+    """The location of a name with several spellings in a path: the segments from `first` up to `last`.
 
-    `fold` turns each spelling into the one that counts. With `has_slash`, a slash at the end changes nothing. All paths
-    begin with `mount`.
+    `fold` maps each spelling to the canonical one. With `has_slash`, a trailing slash is insignificant. All paths start
+    with `mount`.
     """
 
     first: int
@@ -23,18 +23,18 @@ class Spelling(NamedTuple):
     mount: str = ""
 
     def below(self, mount: str) -> "Spelling":
-        """The same for whole paths, which begin with the mount's."""
+        """Return a copy that applies to full paths, which start with the mount path."""
         depth = mount.count("/")
         last = None if self.last is None else self.last + depth
         return self._replace(first=self.first + depth, last=last, mount=mount)
 
     def concerns(self, rule: str) -> bool:
-        """Whether the path of a policy rule may be for one of these paths: most rules are for other mounts."""
+        """Return whether a policy rule's path could match one of these paths. Most rules are for other mounts."""
         literal = rule.partition("+")[0].removesuffix("*")
         return literal.startswith(self.mount) or self.mount.startswith(literal)
 
     def one(self, path: str) -> str:
-        """The path in its one spelling. Paths of policy rules may be given too, with their wildcards.
+        """Return the canonical path. Also accepts the paths of policy rules, with their wildcards.
 
         Only the name changes, so that a rule for `role/App/secret-id` means that path and no other.
         """

@@ -1,4 +1,4 @@
-"""The narrow window that engines have on the core."""
+"""The narrow interface through which engines access the core."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol, TypeVar
@@ -14,33 +14,34 @@ T = TypeVar("T")
 
 
 class SystemView(Protocol):
-    """What an engine may ask of the node it runs on. Cut to one mount."""
+    """The node's services for an engine, scoped to one mount."""
 
     def now(self) -> float:
-        """Unix seconds, from the node's clock."""
+        """Return the node's current time in Unix seconds."""
 
     def default_lease_ttl(self) -> float:
-        """Seconds a lease of this mount lasts when nobody says."""
+        """Return the mount's default lease TTL in seconds."""
 
     def max_lease_ttl(self) -> float:
-        """Seconds a lease of this mount may last."""
+        """Return the mount's maximum lease TTL in seconds."""
 
     def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
-        """Run `work` of some milliseconds in a thread, such as a signature. Raises Unavailable if too much waits."""
+        """Run milliseconds of work, such as signing, in a thread. Raises Unavailable if the queue is full."""
 
     def run_long(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
-        """The same for work that may take a second, such as an RSA key: nothing that is short waits behind it."""
+        """Run slow work, such as RSA key generation, like `run_blocking`, but without delaying short work."""
 
     def generate_password(self, policy: str) -> str:
-        """A password by the named password policy, "" for 20 characters of all kinds; raises NotFound."""
+        """Generate a password from a password policy; "" gives 20 characters of all classes. Raises NotFound."""
 
     def entity_info(self, entity_id: str) -> dict[str, Any] | None:
-        """Name, metadata and aliases of an entity."""
+        """Return the name, metadata and aliases of an entity."""
 
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
-        """A text with its `{{identity.…}}` templates filled in for an entity.
+        """Fill in the `{{identity.…}}` templates of a string for an entity.
 
-        None if one has no value, or one with a `refused` character: callers may choose their names.
+        Return None if a template has no value, or if its value contains a `refused` character: callers may choose their
+        own names.
         """
 
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
@@ -58,29 +59,29 @@ class SystemView(Protocol):
         wait_seconds: float = 0.0,
         again_seconds: float = 0.0,
     ) -> Intent:
-        """The lease of a secret that the engine is about to make for a request; see `sdk/intents.py`.
+        """Prepare the lease of a secret that the engine is about to create for a request; see `sdk/intents.py`.
 
-        `system` names the system outside that will have the secret, if the mount has several: removals wait for their
-        own system only. Raises PermissionDenied or BadRequest for a caller who can hold no lease.
+        `system` names the external system that will hold the secret, if the mount has several, so that revocations wait
+        only for their own system. Raises PermissionDenied or BadRequest if the caller cannot hold a lease.
         """
 
     def has_lease(self, lease_id: str) -> bool:
-        """Whether there is a lease of this id, or one that is being made."""
+        """Return whether a lease with this ID exists or is being created."""
 
     def connection(self, system: str = "") -> Connection:
-        """What this node knows of a system outside; ask for it each time. See `sdk/connections.py`."""
+        """Return the health tracker of an external system. Do not cache it. See `sdk/connections.py`."""
 
     async def require_active(self) -> None:
-        """Raise NotActive unless it is certain that this node is the active one. Costs a question to the others."""
+        """Raise NotActive unless this node is confirmed as the active node. Needs one round trip to a quorum."""
 
     async def retry_removals(self, system: str = "") -> None:
-        """Try a system and its irrevocable leases again at once, since its settings or a role were written."""
+        """Retry a system and its irrevocable leases immediately, after its configuration or a role was written."""
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
-        """Have a task done at a time, in Unix seconds; 0 forgets it. Part of the transaction; see `sdk/tasks.py`."""
+        """Schedule a task for `at` (Unix seconds) in the transaction; 0 cancels it. See `sdk/tasks.py`."""
 
     def task(self, kind: str, name: str) -> Task | None:
-        """A task as it stands, None if it is not scheduled."""
+        """Return the current state of a task, or None if it is not scheduled."""
 
     def api_address(self) -> str:
-        """The URL at which clients reach this node, without a path; other nodes have others."""
+        """Return the URL at which clients reach this node, without a path. It differs between nodes."""

@@ -1,22 +1,23 @@
-"""Work that an engine does at a time it chose, such as the rotation of a password.
+"""Tasks that an engine schedules for a specific time, such as a password rotation.
 
-    TASK = TaskType("rotate", rotate)       # among the `tasks` of the engine's type
+    TASK = TaskType("rotate", rotate)       # listed in the `tasks` of the engine's type
 
-    with engine.view.transaction() as tx:   # together with whatever the time follows from
+    with engine.view.transaction() as tx:   # the transaction that writes the record which determines the time
         engine.system.schedule(tx, TASK.name, name, at)
 
     async def rotate(engine: DatabaseEngine, name: str) -> float | None:
-        ...                                 # the work; the time of the next one, or None for no more
+        ...                                 # do the work; return the time of the next run, or None to stop
 
-It runs on the active node, also on one that takes over, within a fraction of a second of its time. There is one task of
-a kind and a name; to schedule it again moves it, and a time of 0 forgets it. The node may stop at any instant, so a
-task has to be able to begin again in the middle: store each step before it is done.
+A task runs on the active node, also after a failover, within a fraction of a second of its due time. Its kind and name
+identify it: scheduling it again moves it, and a time of 0 cancels it. The node may stop at any instant, so a task must
+be resumable: store each step before performing it.
 
-A change of another system ends within 10 seconds after `await engine.system.require_active()`, which comes right before
-it: the other system ends a session that is silent for 5 seconds, and a statement after 5. Tasks of the next active node
-begin after that time, so the change of a node that stood still cannot come after theirs.
+Call `await engine.system.require_active()` immediately before changing an external system, and make the change finish
+within 10 seconds: the external system must close a session that is idle for 5 seconds, and abort a statement after 5.
+The next active node starts its tasks only after that time, so a stalled node's change cannot follow theirs.
 
-A task that raises is tried again after 10, 20, 40 seconds and so on, up to an hour. `SystemAway` counts as no attempt.
+A task that raises is retried with exponential backoff: after 10, 20, 40 seconds and so on, up to an hour. `SystemAway`
+does not count as an attempt.
 """
 
 from collections.abc import Awaitable, Callable
@@ -27,7 +28,7 @@ import msgspec
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A task as it stands. `at` is in Unix seconds, `attempts` have failed since it was last done."""
+    """The state of a task. `at` is in Unix seconds; `attempts` counts the failures since the last success."""
 
     at: float
     system: str = ""
@@ -37,7 +38,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 @dataclass(frozen=True, slots=True)
 class TaskType:
-    """A kind of task. `run` gets the engine and the name of the task; see above for what it answers."""
+    """A type of task. `run` receives the engine and the task's name, and returns the time of the next run or None."""
 
     name: str
     run: Callable[[Any, str], Awaitable[float | None]]

@@ -1,4 +1,4 @@
-"""Points in time as records keep them, in microseconds since the epoch, and as answers show them, in RFC 3339."""
+"""Timestamps: microseconds since the epoch in records, and RFC 3339 in responses."""
 
 import time
 from functools import lru_cache
@@ -8,12 +8,12 @@ MICROSECONDS: Final = 1_000_000
 
 
 def micros(seconds: float) -> int:
-    """Microseconds of seconds; of a time or of a duration."""
+    """Convert a timestamp or a duration from seconds to microseconds."""
     return round(seconds * MICROSECONDS)
 
 
 def format_micros(value: int) -> str:
-    """RFC 3339 in UTC, with as many digits after the point as are needed: `2026-01-02T03:04:05.25Z`."""
+    """Format a timestamp as RFC 3339 in UTC, without trailing zeros: `2026-01-02T03:04:05.25Z`."""
     seconds, rest = divmod(value, MICROSECONDS)
     if not rest:
         return _second(seconds) + "Z"

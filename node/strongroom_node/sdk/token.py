@@ -8,10 +8,10 @@ import msgspec
 
 
 class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Everything known of one token, without the token itself.
+    """The stored state of one token, without the token itself.
 
-    `key` is the salted id (never the id). Times are Unix seconds, durations seconds; `expire_time` 0 means never.
-    `num_uses` 0 means no limit, -1 that the last use has begun.
+    `key` is the salted ID (never the ID). Times are Unix seconds and durations are seconds; `expire_time` 0 means
+    never. `num_uses` 0 means no limit, and -1 means that the last use has started.
     """
 
     key: str
@@ -38,24 +38,24 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     lease_id: str = ""
     internal: dict[str, object] = {}
     ttl: float = 0.0
-    """Seconds granted last: what a renewal without an increment asks for again."""
+    """The most recently granted TTL in seconds, which a renewal without an increment requests again."""
     revoked: str = ""
-    """Set while the revocation is being carried out: "tree" takes the children along, "spare" makes them orphans."""
+    """Set during revocation: "tree" also revokes the children, and "spare" makes them orphans."""
     due: float = 0.0
-    """Where the token stands in the index of what is due; 0 if it does not."""
+    """The token's due time in the expiration index; 0 if it is not indexed."""
 
     def __repr__(self) -> str:
-        """Without metadata and what the auth method keeps with it."""
+        """Omit the metadata and the auth method's internal data."""
         return f"<TokenEntry {self.display_name or self.type} at {self.path}>"
 
     @property
     def is_root(self) -> bool:
-        """True if the token carries the root policy."""
+        """Return whether the token has the root policy."""
         return "root" in self.policies
 
     @property
     def is_orphan(self) -> bool:
-        """True if no other token's revocation takes this one along."""
+        """Return whether the token has no parent whose revocation would also revoke it."""
         return not self.parent
 
 

@@ -1,6 +1,6 @@
-"""The `token_*` parameters that every auth method shares: declared, parsed, shown and put to use here.
+"""Declaration, parsing and formatting of the `token_*` parameters that all auth methods share.
 
-Durations are seconds, 0 meaning unset.
+Durations are in seconds; 0 means unset.
 """
 
 from collections.abc import Iterable
@@ -37,11 +37,14 @@ REPLACED_FIELDS: Final[dict[str, Field]] = {
     "policies": StringList("Use token_policies.", deprecated=True),
     "ttl": Duration("Use token_ttl.", deprecated=True),
 }
-"""Names from before there was a prefix. A method declares those it takes; each is shown until its new name is given."""
+"""Deprecated names without the prefix.
+
+A method declares those it accepts. Reads return each until its new name is set.
+"""
 
 
 class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What an operator wishes for the tokens of one user or role."""
+    """The token parameters that an operator configures for one user or role."""
 
     bound_cidrs: tuple[str, ...] = ()
     explicit_max_ttl: float = 0.0
@@ -54,14 +57,14 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     ttl: float = 0.0
     type: str = "default"
     replaced: tuple[str, ...] = ()
-    """Which were given by their `REPLACED_FIELDS` name."""
+    """The parameters that were set through their `REPLACED_FIELDS` name."""
     policies_as_given: tuple[str, ...] = ()
-    """In the operator's order and spelling, if that is another: who compares would plan a change for ever."""
+    """The policies in the operator's order and spelling, if different. Without it, Terraform shows a perpetual diff."""
     alias_custom_metadata: dict[str, str] | None = None
     """The API's `alias_metadata`."""
 
     def describe(self) -> dict[str, Any]:
-        """As a read of the user or role shows them."""
+        """Return the parameters as they appear in a read of the user or role."""
         shown = {
             "alias_metadata": dict(self.alias_custom_metadata or {}),
             "token_bound_cidrs": list(self.bound_cidrs),
@@ -78,31 +81,31 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return shown | {name: shown[f"token_{name}"] for name in self.replaced}
 
     def _shown_policies(self) -> tuple[str, ...]:
-        """As given, unless a node of the first release has changed them since: it knows `policies` only."""
+        """Return the policies as given, unless a first-release node, which knows only `policies`, has changed them."""
         given = self.policies_as_given
         return given if sanitize_policies(given) == self.policies else self.policies
 
     def adding(self, policies: Iterable[str]) -> "TokenParams":
-        """The same with further policies."""
+        """Return a copy with additional policies."""
         return msgspec.structs.replace(self, policies=tuple(dict.fromkeys([*policies, *self.policies])))
 
     def allows_address(self, address: str) -> bool:
-        """True if a caller at this address may log in."""
+        """Return whether a caller at this address may log in."""
         return address_in(address, self.bound_cidrs)
 
 
 class Given(Protocol):
-    """The part of a request that is read here."""
+    """The part of a request that `parse_token_params` reads."""
 
     fields: dict[str, Any]
 
     def has(self, name: str) -> bool:
-        """True if the caller gave the field."""
+        """Return whether the caller provided the field."""
         ...
 
 
 def parse_token_params(request: Given, before: TokenParams | None = None) -> TokenParams:
-    """The parameters after this request: what it gives over what was there. Raises BadRequest."""
+    """Apply the request's token fields to the previous parameters. Raises BadRequest."""
     before = before or TokenParams()
     replaced, changes = set(before.replaced), dict[str, Any]()
     for new_name in TOKEN_FIELDS:
@@ -127,7 +130,7 @@ def parse_token_params(request: Given, before: TokenParams | None = None) -> Tok
 
 
 def _checked(params: TokenParams) -> TokenParams:
-    """The same parameters, if they fit together. Raises BadRequest."""
+    """Return the parameters, or raise BadRequest if they are inconsistent."""
     if params.num_uses < 0:
         raise BadRequest("'token_num_uses' cannot be negative")
     for name in ("ttl", "max_ttl", "period", "explicit_max_ttl"):
@@ -154,5 +157,5 @@ def _type_of(name: str) -> str:
 
 
 def sanitize_policies(names: Iterable[str]) -> tuple[str, ...]:
-    """Lower-case names without repetition, sorted."""
+    """Return the policy names in lower case, deduplicated and sorted."""
     return tuple(sorted({name.strip().lower() for name in names} - {""}))

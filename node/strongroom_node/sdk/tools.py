@@ -1,4 +1,4 @@
-"""Random bytes and hashes, which `sys/tools` and the transit engine answer alike."""
+"""The random and hash endpoints, shared by `sys/tools` and the transit engine."""
 
 import hashlib
 from typing import Final
@@ -13,10 +13,10 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_bytes
 
 RANDOM_BYTES_MAX: Final = 128 * 1024
-"""Vault's limit of one answer."""
+"""Vault's limit for one response."""
 RANDOM_BYTES_DEFAULT: Final = 32
 INLINE_BYTES_MAX: Final = 1 << 18
-"""Longer input is worked on off the event loop; hashing this much takes below a millisecond."""
+"""Longer input is processed off the event loop; hashing this much takes less than a millisecond."""
 
 _SOURCES: Final = frozenset({"platform", "seal", "all"})
 _ALGORITHMS: Final = {
@@ -36,7 +36,7 @@ def _encoded(raw: bytes, encoding: str) -> str:
 
 
 def _count(request: Request) -> int:
-    """How many bytes are asked for; the URL wins over the body. Raises BadRequest."""
+    """Return the requested number of bytes. The URL takes precedence over the body. Raises BadRequest."""
     url = request.fields.get("urlbytes")
     if url is None:
         count = int(request.get("bytes", RANDOM_BYTES_DEFAULT))
@@ -53,7 +53,7 @@ def _count(request: Request) -> int:
 
 
 async def random(_engine: Engine, request: Request) -> Response:
-    """Random bytes. A source is taken for what it is: the kernel's generator stands behind all of them."""
+    """Generate random bytes. Every `source` uses the kernel's generator."""
     source = request.get("source", "platform")
     if source not in _SOURCES:
         raise BadRequest(f'unsupported entropy source "{source[:32]}"; must be "platform" or "seal", or "all"')
@@ -64,14 +64,14 @@ async def random(_engine: Engine, request: Request) -> Response:
 
 
 async def random_of(engine: Engine, request: Request) -> Response:
-    """Random bytes, where the URL names either the source or the number of bytes."""
+    """Generate random bytes for a URL that names either the source or the number of bytes."""
     named = request.fields.pop("source_or_bytes")
     request.fields["source" if named in _SOURCES else "urlbytes"] = named
     return await random(engine, request)
 
 
 async def digest(engine: Engine, request: Request) -> Response:
-    """The hash of an input."""
+    """Hash the request's input."""
     algorithm = request.fields.get("urlalgorithm") or request.get("algorithm", "sha2-256")
     encoding = request.get("format", "hex")
     if encoding not in {"hex", "base64"}:
@@ -104,7 +104,7 @@ _HASH_FIELDS: Final[dict[str, Field]] = {
 
 
 def tool_paths(prefix: str) -> tuple[Path, ...]:
-    """The declarations, below a prefix that is empty or ends with a slash."""
+    """Return the path declarations below a prefix, which is empty or ends with a slash."""
     return (
         Path(f"{prefix}random", fields=_RANDOM_FIELDS, update=random, where=Where.ANY, help="Generate random bytes."),
         Path(

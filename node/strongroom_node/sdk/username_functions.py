@@ -1,6 +1,6 @@
-"""The functions of username templates: those of Go's templates that names need, and OpenBao's own.
+"""The functions of username templates: a subset of Go's built-in template functions, and OpenBao's own.
 
-Lengths are in bytes, as in Go and as the limits of other systems are; no character is cut in two.
+Lengths are in bytes, as in Go and in the limits of external systems. A multibyte character is never split.
 """
 
 import base64
@@ -19,7 +19,7 @@ from strongroom_node.sdk.globs import matches_any
 Value = str | int | bool
 
 VALUE_CHARACTERS_MAX: Final = 4096
-"""The longest value of a function: `hex` doubles, and a template may use it often."""
+"""The longest result of a function. `hex` doubles its input, and a template may apply it repeatedly."""
 
 
 class TemplateInvalid(ValueError):
@@ -28,7 +28,7 @@ class TemplateInvalid(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Given:
-    """What functions get from outside: the time in Unix seconds, and random letters and digits by their number."""
+    """The inputs of template functions: the time in Unix seconds, and a generator of random alphanumeric strings."""
 
     now: float
     random: Callable[[int], str]
@@ -38,7 +38,7 @@ Function = Callable[[Given, Sequence[Value]], Value]
 
 
 def _typed(name: str, work: Callable[..., Value], *kinds: type, gets_given: bool = False) -> Function:
-    """A function that takes arguments of these kinds only."""
+    """Wrap a function so that it accepts only arguments of these types."""
 
     def call(given: Given, arguments: Sequence[Value]) -> Value:
         if tuple(map(type, arguments)) != kinds:
@@ -68,7 +68,7 @@ def _truncate(length: int, text: str) -> str:
 
 
 def _truncate_sha256(length: int, text: str) -> str:
-    """The text, or as much of it as leaves room for 8 digits of the hash of the rest."""
+    """Return the text if it fits; otherwise truncate it and append 8 hex digits of the hash of the remainder."""
     if length <= 8:
         raise TemplateInvalid(f"max length must be > 8 but was {length}")
     raw = text.encode()
@@ -87,7 +87,7 @@ def _uuid(given: Given) -> str:
     return str(UUID(bytes=hashlib.sha256(given.random(22).encode()).digest()[:16], version=4))
 
 
-# Go's times name the parts of one certain moment: the second of January 2006, 15:04:05.
+# Go's time layouts are written in terms of one reference time: January 2, 2006, 15:04:05.
 _TIME_PARTS: Final = {
     "2006": "%Y", "January": "%B", "Monday": "%A", "-07:00": "+00:00", "Z07:00": "Z", "-0700": "+0000", "Jan": "%b",
     "Mon": "%a", "MST": "UTC", "01": "%m", "02": "%d", "15": "%H", "03": "%I", "04": "%M", "05": "%S", "06": "%y",
@@ -105,7 +105,7 @@ _VERB: Final = re.compile(r"%(?:%|(-?\d{0,3}(?:\.\d{1,3})?)([svd])|)")
 
 
 def _printf(_given: Given, arguments: Sequence[Value]) -> str:
-    """Go's `%s`, `%v`, `%d` and `%%` with widths, which Python reads alike."""
+    """Format Go's `%s`, `%v`, `%d` and `%%` verbs. Widths have the same syntax in Python."""
     left = list(arguments[1:])
 
     def written(verb: re.Match[str]) -> str:

@@ -1,4 +1,4 @@
-"""Templates of usernames, in the part of Go's template language that such names need.
+"""Username templates, in the subset of Go's template language that usernames need.
 
     template = UsernameTemplate('{{ printf "v-%s-%s" (.RoleName | truncate 8) (random 20) }}', {"RoleName"})
     name = template.fill({"RoleName": "readonly"}, engine.system.now())
@@ -24,7 +24,7 @@ __all__ = ["TemplateInvalid", "UsernameTemplate"]
 
 TEXT_CHARACTERS_MAX: Final = 4096
 STEPS_MAX: Final = 100
-"""Actions, pipes and parentheses of one template. Those in use have fewer than 20."""
+"""Maximum actions, pipes and parentheses in one template. Real templates have fewer than 20."""
 
 _ACTION: Final = re.compile(r'\{\{((?>(?:"(?:\\.|[^"\\])*"|`[^`]*`|[^"`}]|\}(?!\}))*))\}\}')
 _TOKEN: Final = re.compile(
@@ -71,16 +71,16 @@ _Node = Value | _Field | _Call | _If | _Variable | _Assignment
 
 
 class UsernameTemplate:
-    """A template that was read and found right."""
+    """A parsed and validated username template."""
 
     def __init__(self, text: str, fields: Collection[str]) -> None:
-        """Read a template that may use these fields. Raises TemplateInvalid."""
+        """Parse a template that may use these fields. Raises TemplateInvalid."""
         if len(text) > TEXT_CHARACTERS_MAX or sum(map(text.count, ("{{", "(", "|"))) > STEPS_MAX:
             raise TemplateInvalid("the username template is too long")
         self._nodes = _Reader(text, fields).read()
 
     def fill(self, values: Mapping[str, str], now: float, random: Callable[[int], str] = random_base62) -> str:
-        """The name for these values of the fields. Raises TemplateInvalid for what a function does not take."""
+        """Render the username for these field values. Raises TemplateInvalid if a function rejects its arguments."""
         return "".join(_texts(self._nodes, _Values(values, Given(now, random), {})))
 
 
@@ -123,7 +123,7 @@ def _texts(nodes: tuple[_Node, ...], values: _Values) -> Iterator[str]:
 
 
 class _Reader:
-    """Reads a template from its start to its end, once."""
+    """A single-use recursive descent parser for a template."""
 
     def __init__(self, text: str, fields: Collection[str]) -> None:
         self._fields = fields
@@ -139,7 +139,7 @@ class _Reader:
         return nodes
 
     def _block(self) -> tuple[tuple[_Node, ...], str]:
-        """What stands before the next `else` or `end`, and which of them it was; "" at the end of the text."""
+        """Parse up to the next `else` or `end`. Return the nodes and that keyword, or "" at the end of the text."""
         nodes: list[_Node] = []
         for text, tokens in self._pieces:
             self._tokens = tokens
@@ -166,7 +166,7 @@ class _Reader:
         self._scope = condition_scope
         otherwise: tuple[_Node, ...] = ()
         if end == "else" and self._tokens[-1:] == [keyword]:
-            otherwise, end = (self._parse_branches(),), "end"  # the `end` of the inner one ends both
+            otherwise, end = (self._parse_branches(),), "end"  # the inner `end` closes both
         elif end == "else" and not self._tokens:
             otherwise, end = self._block()
         if end != "end" or self._tokens:
@@ -196,7 +196,7 @@ class _Reader:
         return self._scope[name]
 
     def _pipeline(self) -> _Node:
-        """Commands with `|` between them: each but the first gets the value before it as its last argument."""
+        """Parse commands separated by `|`. Each command receives the previous result as its last argument."""
         node = self._command(())
         while self._tokens[-1:] == ["|"]:
             self._tokens.pop()
@@ -262,7 +262,7 @@ def _listed(fields: Collection[str]) -> str:
 
 
 def _pieces(text: str) -> Iterator[tuple[str, list[str]]]:
-    """Texts, and the tokens of actions, the first one last. `{{-` and `-}}` take the white space beside them away."""
+    """Yield literal text and each action's reversed tokens. `{{-` and `-}}` trim the adjacent whitespace."""
     at, is_trimmed = 0, False
     for action in _ACTION.finditer(text):
         inside = action[1]

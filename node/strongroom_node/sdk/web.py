@@ -1,7 +1,7 @@
-"""The HTTP client for other people's servers: identity providers, clouds, second factors, audit collectors.
+"""The HTTP client for external servers: identity providers, cloud APIs, MFA providers and audit collectors.
 
-Time, size and the number of requests under way are limited, and documents from outside cannot make this node send
-requests to the network it is in (SSRF).
+It limits the duration, the response size and the number of in-flight requests. URLs from external documents cannot make
+this node send requests to its internal network (SSRF).
 """
 
 import ssl
@@ -17,21 +17,21 @@ from strongroom_node.sdk.web_answer import INSIDE, WebAnswer, WebFailed
 __all__ = ["INSIDE", "WebAnswer", "WebFailed", "ask", "base_address", "trusting"]
 
 ANSWER_SECONDS_MAX: Final = 10.0
-"""How long to wait for an answer. A healthy service needs a fraction of it, and a client waits meanwhile."""
+"""The response timeout. A healthy service needs a fraction of it, and a client is waiting."""
 
 ANSWER_BYTES_MAX: Final = 1 << 20
-"""The longest answer that is read: far above any key set, group list or token review."""
+"""The largest response that is read: far above any key set, group list or token review."""
 
 ASKING_MAX: Final = 128
-"""Requests under way to one server. A flood of logins must not use up this node's connections."""
+"""Maximum in-flight requests to one server. A flood of logins must not exhaust this node's connections."""
 
 _asking: Final[Counter[str]] = Counter()
 
 
 def trusting(pem: str) -> ssl.SSLContext:
-    """A client's TLS settings that trust these certificates, or the system's if there are none. Raises ValueError.
+    """Create a client TLS context that trusts these CAs, or the system's if `pem` is empty. Raises ValueError.
 
-    Not `ssl.create_default_context`: from Python 3.13 on that refuses certificates of many companies' authorities.
+    `ssl.create_default_context` is not used: since Python 3.13 it rejects the certificates of many corporate CAs.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -43,7 +43,7 @@ def trusting(pem: str) -> ssl.SSLContext:
 
 
 def base_address(url: str) -> str:
-    """A server's base URL as an operator configures it, without a slash at its end. Raises ValueError."""
+    """Validate a configured base URL and return it without a trailing slash. Raises ValueError."""
     parts = urlsplit(url)
     is_plain = not (parts.username is not None or parts.query or parts.fragment)
     if parts.scheme not in {"http", "https"} or not parts.hostname or parts.port == 0 or not is_plain:
@@ -64,13 +64,13 @@ async def ask(
     bytes_max: int = ANSWER_BYTES_MAX,
     unix_socket: str = "",
 ) -> WebAnswer:
-    """Send one request over a connection of its own, through the environment's proxy. Redirects are not followed.
+    """Send one request over a new connection, through the environment's proxy. Redirects are not followed.
 
-    `named_by` is for a URL that was read from a document: the document's own address. Such a URL must have the same
-    origin, or be `https` and public, so that nobody outside can send requests to this network through this node.
-    With `unix_socket`, the request goes to that socket instead of the URL's host.
+    If the URL came from a document, pass that document's URL as `named_by`. The URL must then have the same origin, or
+    be `https` and public, so that an outsider cannot reach the internal network through this node. With `unix_socket`,
+    the request goes to that socket instead of the URL's host.
 
-    Raises WebFailed if there is no answer, or if it takes too long or is too large.
+    Raises WebFailed if there is no response, or if it times out or is too large.
     """
     sent = {"Accept-Encoding": "identity", **(headers or {})}
     server = url.split("/")[2] if "://" in url else ""

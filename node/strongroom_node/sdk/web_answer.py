@@ -1,4 +1,4 @@
-"""Answers of other people's HTTP servers, and the addresses that such an answer may send this node to."""
+"""Responses of external HTTP servers, and the addresses to which such a response may direct this node."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -9,19 +9,19 @@ import msgspec
 
 
 class WebFailed(Exception):
-    """The request got no usable answer. The message holds neither the address nor the request, which may be secret."""
+    """The request got no usable response. The message omits the URL and the request, which may be secret."""
 
 
 @dataclass(frozen=True, slots=True)
 class WebAnswer:
-    """Status, headers (names in lower case) and body."""
+    """An HTTP response: status, headers (with lowercase names) and body."""
 
     status: int
     headers: Mapping[str, str]
     body: bytes = field(repr=False)
 
     def json(self) -> Any:
-        """The body as JSON. Raises WebFailed."""
+        """Decode the body as JSON. Raises WebFailed."""
         try:
             return msgspec.json.decode(self.body)
         except (msgspec.DecodeError, UnicodeError, RecursionError):
@@ -29,14 +29,14 @@ class WebAnswer:
 
 
 INSIDE: Final = "a document named an address that only the operator may name"
-"""The message of WebFailed for a URL of a document that leads into this network."""
+"""The WebFailed message for a URL in a document that points into the internal network."""
 
 _TRANSLATED: Final = tuple(IPv6Network(text) for text in ("64:ff9b::/96", "64:ff9b:1::/48", "2001::/32", "2002::/16"))
 """Networks whose addresses are translated to IPv4 ones, which may be private (NAT64, Teredo, 6to4)."""
 
 
 def is_public(address: str) -> bool:
-    """True for an address of the public Internet."""
+    """Return whether an address belongs to the public Internet."""
     found = ip_address(address.partition("%")[0])
     if isinstance(found, IPv6Address):
         if found.ipv4_mapped is not None:

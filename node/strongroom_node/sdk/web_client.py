@@ -1,4 +1,4 @@
-"""The part of `sdk.web` that needs aiohttp. It is loaded on first use: loading takes a third of a node's start."""
+"""The part of `sdk.web` that needs aiohttp. It is imported on first use, as that takes a third of a node's startup."""
 
 import asyncio
 import os
@@ -36,7 +36,7 @@ class _PublicNames(AbstractResolver):
 
 
 async def _connector(url: str, named_by: str, proxy: str | None) -> aiohttp.TCPConnector | None:
-    """The connector for a URL that a document named; None for the usual one. Raises WebFailed or ValueError."""
+    """Return the connector for a URL from a document, or None for the default. Raises WebFailed or ValueError."""
     asked = URL(url)
     if not named_by or asked.origin() == URL(named_by).origin():
         return None
@@ -48,8 +48,8 @@ async def _connector(url: str, named_by: str, proxy: str | None) -> aiohttp.TCPC
         raise WebFailed(INSIDE)
     if proxy is None:
         return aiohttp.TCPConnector(resolver=_PublicNames())
-    # The proxy finds the server by itself. Names that lead inside from here are refused all the same; what cannot be
-    # resolved here, as is usual behind a proxy, is none of them.
+    # The proxy resolves the name itself. Still reject names that resolve to internal addresses here. A name that does
+    # not resolve here, which is common behind a proxy, is allowed.
     with suppress(OSError):
         await _PublicNames().resolve(asked.host or "", asked.port or 443)
     return None
@@ -68,7 +68,7 @@ async def exchange(
     bytes_max: int,
     unix_socket: str = "",
 ) -> WebAnswer:
-    """One request and its answer; see `web.ask`. Raises WebFailed."""
+    """Send one request and return its response; see `web.ask`. Raises WebFailed."""
     try:
         proxy = None if unix_socket else proxy_for(url, getproxies_environment())
         async with (
@@ -115,7 +115,7 @@ _REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (
 
 
 def _reason(error: Exception) -> str:
-    """Why there was no answer, in words of our own: those of the exception hold the address."""
+    """Describe a failure without the exception's own message, which contains the address."""
     for kind, reason in _REASONS:
         if isinstance(error, kind):
             return reason

@@ -1,1 +1,1 @@
-"""A client for LDAP directories (RFC 4511): for the auth method, and for whatever manages accounts in one."""
+"""An LDAP client (RFC 4511) for the auth method and for engines that manage directory accounts."""

@@ -1,4 +1,4 @@
-"""The part of BER that LDAP uses (RFC 4511, section 5.1): definite lengths, tags of one byte."""
+"""The subset of BER that LDAP uses (RFC 4511, section 5.1): definite lengths and single-byte tags."""
 
 from typing import Final
 
@@ -13,11 +13,11 @@ _LENGTH_BYTES_MAX: Final = 4
 
 
 class BERInvalid(ValueError):
-    """The bytes are not what the other side of an LDAP connection sends."""
+    """The bytes are not valid BER for LDAP."""
 
 
 def element(tag: int, *parts: bytes) -> bytes:
-    """One element with its parts in a row."""
+    """Encode one element whose content is the concatenated parts."""
     content = b"".join(parts)
     length = len(content)
     if length < 0x80:
@@ -27,19 +27,19 @@ def element(tag: int, *parts: bytes) -> bytes:
 
 
 def integer(number: int, tag: int = INTEGER) -> bytes:
-    """A number that is not negative."""
+    """Encode a non-negative integer."""
     return element(tag, number.to_bytes(number.bit_length() // 8 + 1))
 
 
 def boolean(value: bool) -> bytes:
-    """True or false."""
+    """Encode a boolean."""
     return element(BOOLEAN, b"\xff" if value else b"\x00")
 
 
 def span(data: bytes | bytearray, at: int = 0) -> tuple[int, int] | None:
-    """Where the content of the element at an offset begins and ends; None if its head is not there yet.
+    """Return the start and end of the content of the element at an offset, or None if its header is incomplete.
 
-    The end may lie behind the data. Raises BERInvalid.
+    The end may lie beyond the data. Raises BERInvalid.
     """
     if len(data) < at + 2:
         return None
@@ -56,7 +56,7 @@ def span(data: bytes | bytearray, at: int = 0) -> tuple[int, int] | None:
 
 
 def elements(content: bytes) -> list[tuple[int, bytes]]:
-    """Tags and contents of the elements in a row. Raises BERInvalid."""
+    """Return the tag and content of each element in a sequence. Raises BERInvalid."""
     found: list[tuple[int, bytes]] = []
     at = 0
     while at < len(content):

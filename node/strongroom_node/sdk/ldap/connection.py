@@ -1,4 +1,4 @@
-"""One connection to a directory server: messages out, answers in, each within its time."""
+"""One connection to an LDAP server: sends requests and reads responses, each with a timeout."""
 
 import asyncio
 import ssl
@@ -22,10 +22,10 @@ from strongroom_node.sdk.ldap.ber import (
 )
 
 MESSAGE_BYTES_MAX: Final = 1 << 20
-"""Of one answer. An entry is asked for one or two attributes only."""
+"""Maximum size of one response. Searches request only one or two attributes per entry."""
 
 ENTRIES_MAX: Final = 10_000
-"""Of one search. Active Directory lets nobody into more than 1015 groups."""
+"""Maximum entries of one search. Active Directory limits a user to 1015 groups."""
 
 _ANYTHING: Final = element(0x87, b"objectClass")
 _START_TLS: Final = b"1.3.6.1.4.1.1466.20037"
@@ -39,15 +39,15 @@ _CONTROLS: Final = 0xA0
 
 
 class DirectoryFailed(Exception):
-    """The directory could not be asked, or its answer makes no sense. The message names no secret."""
+    """The directory is unreachable, or its response is malformed. The message contains no secret."""
 
 
 class DirectoryGone(DirectoryFailed):
-    """The connection ended before an answer came."""
+    """The connection closed before a response arrived."""
 
 
 class DirectoryRefused(DirectoryFailed):
-    """The directory answered with a result code (RFC 4511, appendix A)."""
+    """The directory returned an error result code (RFC 4511, appendix A)."""
 
     def __init__(self, code: int) -> None:
         super().__init__(f"LDAP result code {code}")
@@ -63,34 +63,34 @@ class Scope(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """A search. `filter` is encoded (`filters.encode`); `page_size` 0 asks for everything at once."""
+    """A search request. `filter` is encoded (`filters.encode`); `page_size` 0 disables paging."""
 
     base: str
     filter: bytes
     attributes: Sequence[str]
     scope: Scope = Scope.SUBTREE
     aliases: int = 0
-    """When aliases are followed: 0 never, 1 below the base, 2 for the base, 3 always."""
+    """When aliases are dereferenced: 0 never, 1 below the base, 2 for the base, 3 always."""
     entries_max: int = 0
     page_size: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One thing that was found. Names of attributes are in lower case."""
+    """One search result. Attribute names are in lower case."""
 
     dn: str
     attributes: Mapping[str, list[bytes]] = field(repr=False)
     more: Mapping[str, int] = field(default_factory=dict)
-    """Attributes that have more values, and the number of the next one: Active Directory gives 1500 at a time."""
+    """The next value's index for each incomplete attribute. Active Directory returns 1500 values at a time."""
 
     def texts(self, name: str) -> list[str]:
-        """The values of an attribute."""
+        """Return the values of an attribute as strings."""
         return [value.decode("utf-8", "replace") for value in self.attributes.get(name.lower(), [])]
 
 
 class _Wire(asyncio.Protocol):
-    """Cuts what arrives into messages."""
+    """Splits the incoming byte stream into LDAP messages."""
 
     def __init__(self) -> None:
         self.buffer = bytearray()
@@ -106,12 +106,12 @@ class _Wire(asyncio.Protocol):
         self._news.set()
 
     def require_silence(self) -> None:
-        """Raise DirectoryFailed if more has come. After the consent to TLS it would be taken for what TLS protected."""
+        """Raise DirectoryFailed if data follows the StartTLS response: it would be mistaken for TLS-protected data."""
         if self.buffer:
             raise DirectoryFailed("the directory sent more than its consent to TLS")
 
     async def message(self) -> bytes:
-        """The content of the next message. Raises DirectoryGone, or BERInvalid."""
+        """Return the content of the next message. Raises DirectoryGone or BERInvalid."""
         while True:
             where = span(self.buffer)
             if where is not None and where[1] > MESSAGE_BYTES_MAX:
@@ -127,10 +127,10 @@ class _Wire(asyncio.Protocol):
 
 
 class Connection:
-    """An open connection. Close it after a failure: an answer that comes late would be taken for the next one."""
+    """An open connection. Close it after a failure, or a late response would be mistaken for the next one."""
 
     def __init__(self, transport: Any, wire: _Wire, seconds: float) -> None:
-        """`seconds` is how long each answer may take, 0 for ever."""
+        """Wrap a transport. `seconds` is the timeout of each response; 0 means no timeout."""
         self._transport = transport
         self._wire = wire
         self._seconds = seconds
@@ -140,7 +140,7 @@ class Connection:
     async def open(
         cls, host: str, port: int, tls: ssl.SSLContext | None, seconds: float, *, starts_tls: bool = False
     ) -> "Connection":
-        """Connect, with TLS from the beginning or from the first message on. Raises OSError, DirectoryFailed."""
+        """Connect, optionally with TLS or StartTLS. Raises OSError or DirectoryFailed."""
         loop = asyncio.get_running_loop()
         name = host if tls is not None and not starts_tls else None
         transport, wire = await loop.create_connection(
@@ -160,30 +160,30 @@ class Connection:
 
     @property
     def is_open(self) -> bool:
-        """False once the other side has closed it, or has said what nobody asked."""
+        """Return False once the server has closed the connection or sent unsolicited data."""
         return not self._wire.is_gone and not self._wire.buffer
 
     def close(self) -> None:
-        """Say goodbye, without waiting for anything."""
+        """Send an unbind request and close the connection without waiting."""
         with suppress(OSError, RuntimeError):
             self._transport.write(element(SEQUENCE, integer(self._number + 1), _UNBIND))
         self._transport.close()
 
     async def bind(self, name: str, password: str) -> None:
-        """Become somebody. Raises DirectoryRefused for a wrong password, ValueError for an empty one.
+        """Authenticate with a simple bind. Raises DirectoryRefused for a wrong password, ValueError for an empty one.
 
-        A directory takes a name without a password for an anonymous caller, and says yes (RFC 4513, section 5.1.2).
+        A directory accepts a name without a password as an anonymous bind (RFC 4513, section 5.1.2).
         """
         if not name or not password:
             raise ValueError("a bind needs a name and a password")
         await self._bind(name.encode("utf-8", "replace"), password.encode("utf-8", "surrogatepass"))
 
     async def bind_anonymously(self) -> None:
-        """Become nobody."""
+        """Perform an anonymous bind."""
         await self._bind(b"", b"")
 
     async def search(self, asked: Search) -> list[Entry]:
-        """The entries found, without references to other servers. Raises DirectoryRefused."""
+        """Return the matching entries, ignoring referrals to other servers. Raises DirectoryRefused."""
         found: list[Entry] = []
         cookie = b""
         while True:
@@ -196,7 +196,7 @@ class Connection:
         return found
 
     async def replace(self, dn: str, attribute: str, value: bytes) -> None:
-        """Give an attribute one value. Raises DirectoryRefused."""
+        """Replace an attribute's values with a single value. Raises DirectoryRefused."""
         values = element(SET, element(OCTETS, value))
         change = element(
             SEQUENCE, integer(_REPLACE, ENUMERATED), element(SEQUENCE, element(OCTETS, attribute.encode()), values)
@@ -205,7 +205,7 @@ class Connection:
         await self._ask(asked, _MODIFIED)
 
     async def set_password(self, dn: str, password: str) -> None:
-        """Have the directory store a password its own way (RFC 3062). Raises DirectoryRefused."""
+        """Set a password with the Password Modify operation (RFC 3062). Raises DirectoryRefused."""
         await self._extend(
             _NEW_PASSWORD, element(SEQUENCE, element(0x80, dn.encode()), element(0x82, password.encode()))
         )
@@ -220,7 +220,7 @@ class Connection:
         await self._ask(element(_EXTENDED, *parts), _EXTENDED_ANSWER)
 
     async def _search_page(self, asked: Search, cookie: bytes, found: list[Entry]) -> bytes:
-        """Add a page to what is found; the cookie of the next one, empty after the last."""
+        """Append one page of results to `found`. Return the next page's cookie, which is empty after the last page."""
         request = element(
             _SEARCH,
             element(OCTETS, asked.base.encode("utf-8", "replace")),
@@ -251,7 +251,7 @@ class Connection:
                     raise ValueError
 
     async def _read_on(self, entry: Entry, name: str, start: int) -> None:
-        """Add the values of an attribute from a number on (MS-ADTS, 3.1.1.3.1.3.3)."""
+        """Fetch an attribute's remaining values from index `start` by range retrieval (MS-ADTS, 3.1.1.3.1.3.3)."""
         while start:
             found: list[Entry] = []
             asked = Search(entry.dn, _ANYTHING, [f"{name};range={start}-*"], Scope.BASE)
@@ -276,16 +276,16 @@ class Connection:
         self._transport.write(element(SEQUENCE, integer(self._number), request, controls))
 
     async def _receive(self) -> tuple[int, bytes, bytes]:
-        """Tag and content of the next answer to the newest request, and its controls."""
+        """Return the tag, content and controls of the next response to the latest request."""
         (_, number), (tag, content), *more = elements(await self._wire.message())
-        if int.from_bytes(number) != self._number:  # 0: it tells that it is about to close
+        if int.from_bytes(number) != self._number:  # 0 is a notice of disconnection
             raise DirectoryGone("the directory ended the conversation")
         return tag, content, more[0][1] if more else b""
 
 
 @asynccontextmanager
 async def _answer(seconds: float) -> AsyncIterator[None]:
-    """Waiting for an answer and reading it, with what may go wrong in our words."""
+    """Apply the response timeout, and translate timeouts and parsing errors into DirectoryFailed."""
     try:
         async with asyncio.timeout(seconds or None):
             yield
@@ -296,7 +296,7 @@ async def _answer(seconds: float) -> AsyncIterator[None]:
 
 
 def _check(result: bytes) -> None:
-    """Raise DirectoryRefused unless a result says success."""
+    """Raise DirectoryRefused unless the result code is success."""
     kind, code = elements(result)[0]
     if kind != ENUMERATED or not code:
         raise ValueError
@@ -312,7 +312,7 @@ def _entry(content: bytes) -> Entry:
         (_, described), (_, values) = elements(attribute)
         name, _, last = described.decode("ascii").lower().partition(";range=")
         given = [value for _, value in elements(values)]
-        if given or name not in found:  # beside a range Active Directory names the attribute without any value
+        if given or name not in found:  # next to a range, Active Directory also lists the attribute without values
             found[name] = given
         if last and not last.endswith("-*"):
             more[name] = int(last.partition("-")[2]) + 1

@@ -1,4 +1,4 @@
-"""A directory of one or more servers: its open connections, kept for the next who asks."""
+"""A connection pool for an LDAP directory with one or more servers."""
 
 import asyncio
 import os
@@ -13,22 +13,25 @@ from strongroom_node.sdk.ldap.settings import Address, Settings
 T = TypeVar("T")
 
 BUSY_MAX: Final = 64
-"""Connections at the same time. A slow directory must not use up this node's."""
+"""Maximum concurrent connections. A slow directory must not exhaust this node's connections."""
 
 IDLE_MAX: Final = 8
 IDLE_SECONDS_MAX: Final = 30.0
-"""Directories and firewalls end connections that say nothing; few do after so short a time."""
+"""Directories and firewalls close idle connections, but few do so this early."""
 
 
 class Unreachable(DirectoryFailed):
-    """No server took the connection; the message says why, for each of them."""
+    """No server accepted the connection. The message gives the reason for each."""
 
 
 class Directory:
-    """Connections by one set of settings. Each task binds first, so that it does not matter who had one before."""
+    """The connection pool for one configuration.
+
+    Each user of a connection binds first, so earlier binds are harmless.
+    """
 
     def __init__(self, settings: Settings) -> None:
-        """Raises ValueError for settings that `parse_settings` would refuse."""
+        """Create the pool. Raises ValueError for settings that `parse_settings` would reject."""
         self.settings = settings
         self._addresses = settings.addresses()
         has_tls = settings.starttls or any(address.has_tls for address in self._addresses)
@@ -37,10 +40,10 @@ class Directory:
         self._busy = 0
 
     async def run(self, work: Callable[[Connection], Awaitable[T]], *, is_change: bool = False) -> T:
-        """Do something with a connection: with an idle one, and once more with a new one if that had been closed.
+        """Run `work` on an idle connection, and retry once on a new connection if the idle one was closed.
 
-        A change gets a new one at once, as nobody knows what became of it on a connection that ended.
-        Raises Unavailable if too many are at it, Unreachable, and whatever the work raises.
+        A write (`is_change`) always gets a new connection, because its outcome is unknown if the connection drops.
+        Raises Unavailable if too many connections are busy, Unreachable, and whatever `work` raises.
         """
         if self._busy >= BUSY_MAX:
             raise Unavailable("too many logins are waiting for the directory; try again later")
@@ -57,12 +60,12 @@ class Directory:
             self._busy -= 1
 
     def close(self) -> None:
-        """Let go of what nobody uses."""
+        """Close all idle connections."""
         while (connection := self._take()) is not None:
             connection.close()
 
     async def _use(self, connection: Connection, work: Callable[[Connection], Awaitable[T]]) -> T:
-        """Keep the connection only after an end that leaves nothing on its way."""
+        """Run `work`, and return the connection to the pool only if no response can still be in flight."""
         is_done = False
         try:
             result = await work(connection)
@@ -79,7 +82,7 @@ class Directory:
                 connection.close()
 
     def _take(self) -> Connection | None:
-        """The connection that was used last."""
+        """Remove and return the most recently used idle connection."""
         if not self._idle:
             return None
         connection, timer = self._idle.popitem()
@@ -96,7 +99,7 @@ class Directory:
             try:
                 async with asyncio.timeout(self.settings.connection_timeout or None):
                     return await self._connect(address)
-            except (OSError, UnicodeError, DirectoryFailed) as error:  # the second for what can be no name
+            except (OSError, UnicodeError, DirectoryFailed) as error:  # UnicodeError: an invalid host name
                 reasons.append(f'error connecting to host "{address.url}": {_reason(error)}')
         raise Unreachable("; ".join(reasons))
 

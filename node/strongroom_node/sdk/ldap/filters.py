@@ -1,4 +1,4 @@
-"""Search filters as text (RFC 4515), with templates as Vault's operators write them."""
+"""LDAP search filter strings (RFC 4515), with Vault's template syntax."""
 
 import re
 from collections.abc import Mapping
@@ -24,16 +24,16 @@ _PLAIN: Final = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ
 
 
 class FilterInvalid(ValueError):
-    """The text is no search filter, or a template names what there is not."""
+    """The string is not a valid search filter, or a template uses an unknown name."""
 
 
 def escape(value: str) -> str:
-    """A value that means itself, wherever in a filter or a distinguished name it stands (RFC 4514 and 4515)."""
+    """Escape a value so that it is literal anywhere in a filter or a distinguished name (RFC 4514 and 4515)."""
     return "".join(chr(byte) if byte in _PLAIN else f"\\{byte:02x}" for byte in value.encode("utf-8", "replace"))
 
 
 def fill(template: str, values: Mapping[str, str]) -> str:
-    """A template with each `{{.Name}}` replaced by its value, escaped. Raises FilterInvalid for others in braces."""
+    """Replace each `{{.Name}}` in a template with its escaped value. Raises FilterInvalid for any other action."""
 
     def value(action: re.Match[str]) -> str:
         name = action[1].strip("- \t\r\n").removeprefix(".")
@@ -45,7 +45,7 @@ def fill(template: str, values: Mapping[str, str]) -> str:
 
 
 def encode(text: str) -> bytes:
-    """A filter as the protocol carries it. Raises FilterInvalid."""
+    """Encode a filter string as BER. Raises FilterInvalid."""
     text = text.strip()
     if len(text) > FILTER_CHARACTERS_MAX:
         raise FilterInvalid(f"a search filter has at most {FILTER_CHARACTERS_MAX} characters")
@@ -56,7 +56,7 @@ def encode(text: str) -> bytes:
 
 
 def _filter(text: str, at: int, depth: int) -> tuple[bytes, int]:
-    """The filter that begins at an offset, and where it ends."""
+    """Parse the filter that starts at an offset, and return its encoding and its end offset."""
     if depth > DEPTH_MAX:
         raise FilterInvalid(f"a search filter is nested at most {DEPTH_MAX} deep")
     if not text.startswith("(", at):
@@ -96,7 +96,7 @@ def _item(text: str, at: int) -> tuple[bytes, int]:
 
 
 def _rule(text: str, at: int) -> tuple[bytes, int]:
-    """A comparison by a named rule, as `(memberOf:1.2.840.113556.1.4.1941:=cn=...)`."""
+    """Parse an extensible match, such as `(memberOf:1.2.840.113556.1.4.1941:=cn=...)`."""
     found = _RULE.match(text, at)
     if found is None or not (found[1] or found[3]):
         raise FilterInvalid("a part of the search filter compares nothing")
@@ -110,7 +110,6 @@ def _rule(text: str, at: int) -> tuple[bytes, int]:
 
 
 def _bytes_of(value: str) -> bytes:
-    """A value without its escapes."""
 
     def byte(escaped: re.Match[bytes]) -> bytes:
         if escaped[1] is None:

@@ -1,4 +1,4 @@
-"""How to reach a directory and where people and groups stand in it: Vault's parameters, read and checked."""
+"""Parsing and validation of Vault's LDAP parameters: connection settings, and user and group searches."""
 
 import ssl
 from typing import Any, Final, NamedTuple
@@ -13,7 +13,7 @@ from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.request import Request
 
 SERVERS_MAX: Final = 8
-"""Addresses in `url`: a login tries one after the other."""
+"""Maximum addresses in `url`. A login tries them in order."""
 
 _VERSIONS: Final = {
     "tls10": ssl.TLSVersion.TLSv1,
@@ -61,7 +61,7 @@ FIELDS: Final[dict[str, Field]] = {
 
 
 class Address(NamedTuple):
-    """One server."""
+    """The address of one LDAP server."""
 
     url: str
     host: str
@@ -70,7 +70,7 @@ class Address(NamedTuple):
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Durations are seconds. See `FIELDS` for what each means."""
+    """The LDAP settings, as described in `FIELDS`. Durations are in seconds."""
 
     url: str = "ldap://127.0.0.1"
     starttls: bool = False
@@ -102,23 +102,23 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     username_as_alias: bool = False
 
     def __repr__(self) -> str:
-        """Without passwords and keys."""
+        """Omit passwords and keys."""
         return f"<Settings {self.url}>"
 
     def describe(self) -> dict[str, Any]:
-        """As a read shows them: without passwords and keys."""
+        """Return the settings for a read response, without passwords and keys."""
         shown = {name: getattr(self, name) for name in self.__struct_fields__ if name not in _SECRETS}
         return {name: int(value) if isinstance(value, float) else value for name, value in shown.items()}
 
     def addresses(self) -> list[Address]:
-        """The servers, in the order to try. Raises ValueError."""
+        """Return the servers in the order in which to try them. Raises ValueError."""
         found = [_address(text.strip()) for text in self.url.split(",") if text.strip()]
         if not 1 <= len(found) <= SERVERS_MAX:
             raise ValueError(f"'url' names one to {SERVERS_MAX} servers")
         return found
 
     def tls(self) -> ssl.SSLContext:
-        """TLS as a client of these servers. Raises ValueError for certificates or keys that are none."""
+        """Create the client TLS context for these servers. Raises ValueError for an invalid certificate or key."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = _VERSIONS[self.tls_min_version]
         context.maximum_version = _VERSIONS[self.tls_max_version]
@@ -140,7 +140,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def parse_settings(request: Request, before: Settings) -> Settings:
-    """The settings after this request: what it gives over what was there. Raises BadRequest."""
+    """Apply the request's fields to the previous settings and validate the result. Raises BadRequest."""
     changes = {name: request.fields[name] for name in FIELDS if request.has(name)}
     made = msgspec.structs.replace(before, **changes)
     made = msgspec.structs.replace(
@@ -166,7 +166,7 @@ def parse_settings(request: Request, before: Settings) -> Settings:
 
 
 def fault_of_groupfilter(settings: Settings) -> str:
-    """The fault of a group filter, or nothing. It is only reported, since Vault stores any filter."""
+    """Return a warning if the group filter is invalid, or "". It is not an error, because Vault stores any filter."""
     try:
         filters.encode(filters.fill(settings.groupfilter, {"UserDN": "a", "Username": "a"}))
     except ValueError as error:
