@@ -1,1 +1,1 @@
-"""Questions that wait: callers who are answered when a record changes."""
+"""Watches: long-polling requests that return when a record changes."""

@@ -1,8 +1,8 @@
-"""A question about changes, and when it has an answer. Pure.
+"""Parsing of a watch request, and the logic that decides its response. Does no I/O.
 
-It has paths, each with the index that the caller knows of its record: 0 for one that did not exist, None to be sent the
-present one. Whatever differs is a change, so a record that was deleted and made again is one, and so is an older one
-that a snapshot brought back.
+A watch maps each path to the last index that the caller saw for its record: 0 if the record did not exist, or None to
+request the current index. Any difference counts as a change, including a record that was deleted and recreated, and an
+older record that was restored from a snapshot.
 """
 
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from strongroom_node.sdk.errors import BadRequest
 
 PATHS_MAX: Final = 256
-"""Paths of one question: a look at them takes about a millisecond."""
+"""Maximum paths of one watch. Checking that many takes about a millisecond."""
 PATH_LENGTH_MAX: Final = 1024
 """In characters: a mount's path and a storage key, which has at most 500 bytes."""
 
@@ -27,14 +27,14 @@ _CUT_OFF: Final = "this node cannot reach the others; ask another one"
 
 
 class Standing(NamedTuple):
-    """The place of a node in its cluster, as far as it matters to those who wait there."""
+    """The parts of a node's cluster state that can end a watch early."""
 
     era: int
     is_cut_off: bool
 
 
 def read_paths(given: Mapping[str, Any]) -> Known:
-    """The paths of a question. Raises BadRequest."""
+    """Validate and return the paths of a watch request. Raises BadRequest."""
     if not given:
         raise BadRequest("paths must name at least one path, with the index that is known of it, or null")
     if len(given) > PATHS_MAX:
@@ -46,19 +46,19 @@ def read_paths(given: Mapping[str, Any]) -> Known:
 
 
 def answer_of(known: Known, seen: Mapping[str, int | str]) -> Answer | None:
-    """The answer, None while there is nothing to say. `seen` has an index for each path, or why it is refused."""
+    """Return the response, or None if nothing changed. `seen` maps each path to its index or to an error message."""
     changed = {path: now for path, now in seen.items() if isinstance(now, int) and now != known[path]}
     refused = {path: why for path, why in seen.items() if isinstance(why, str)}
     return {"changed": changed, "refused": refused} if changed or refused else None
 
 
 def nothing(ended: str = "") -> Answer:
-    """The answer of a question that ended without a change, with the reason if it ended early."""
+    """Return the response of a watch that saw no change, with the reason if it ended early."""
     return {"changed": {}, "refused": {}, **({"ended": ended} if ended else {})}
 
 
 def reason_to_end(before: Standing, now: Standing) -> str:
-    """The reason why nobody should wait at this node any longer, empty while there is none."""
+    """Return why watches at this node must end, or "" if they may continue."""
     if now.era != before.era:
         return RESTORED
     return _CUT_OFF if now.is_cut_off else ""

@@ -1,4 +1,4 @@
-"""Those who wait for a change at this node: a place for each, and one loop that looks for all of them."""
+"""The pending watches of this node, and the single loop that checks them all."""
 
 import asyncio
 import time
@@ -12,7 +12,7 @@ from strongroom_node.watch.question import SEALED, UNREADABLE, Answer, Standing,
 from strongroom_storage.errors import StorageError
 
 QUESTIONS_MAX: Final = 4096
-"""Of one node: half the connections of a listener, so that others always find one."""
+"""Maximum watches per node: half of a listener's connections, so that other clients can always connect."""
 
 QUESTIONS_OF_TOKEN_MAX: Final = 16
 
@@ -20,20 +20,20 @@ PATH_CHARACTERS_MAX: Final = 64 << 20
 """Total length of the paths that are watched at one node: 64 characters each if every watch has the most paths."""
 
 BLANK_SECONDS: Final = 15.0
-"""Between two white spaces, which JSON allows before a value. Load balancers hang up after some 30 silent seconds."""
+"""Interval between keep-alive spaces, which JSON allows before a value. Load balancers time out after about 30 s."""
 
 _TICK_SECONDS: Final = 1.0
-"""How often the node's standing is looked at while nothing is written."""
+"""How often the node's cluster state is checked while there are no writes."""
 
 _PAUSE_SECONDS: Final = 0.02
 _REST: Final = 9
-"""The loop rests so many times as long as it has looked, and so takes a tenth of a processor at most."""
+"""The loop sleeps this many times as long as its last check took, which limits it to a tenth of a CPU."""
 
 _LOOKS_PER_TURN: Final = 8
 
 
 class Waiting:
-    """The answer to one question, which is made while it is sent. `look` finds it, or None while there is none yet."""
+    """The streamed response to one watch. `look` returns the result, or None while nothing has changed."""
 
     def __init__(
         self,
@@ -49,13 +49,13 @@ class Waiting:
         self.token, self.look, self.size = token, look, size
         self.answer: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
         self.task: asyncio.Task[Any] | None = None
-        """The one that answers, while it has a place."""
+        """The task that serves the request, once the watch is registered."""
         self.standing: Standing | None = None
-        """That of the node when it got this place."""
+        """The node's cluster state when the watch was registered."""
         self._watchers, self._seconds, self._encode = watchers, seconds, encode
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        """White space, then the answer. Raises TooManyRequests or Unavailable before the first piece."""
+        """Yield keep-alive spaces, then the result. Raises TooManyRequests or Unavailable before the first chunk."""
         found = self.look()
         if found is None:
             self._watchers.add(self)
@@ -67,34 +67,34 @@ class Waiting:
         yield self._encode(found)
 
     def close(self) -> None:
-        """Leave the place."""
+        """Unregister the watch."""
         if self.task is not None:
             self._watchers.forget(self.task)
 
     def settle(self, answer: Answer | None) -> None:
-        """Have the answer sent, if there is one and none was before."""
+        """Complete the watch with a result, unless the result is None or the watch is already complete."""
         if answer is not None and not self.answer.done():
             self.answer.set_result(answer)
 
 
 class Watchers:
-    """Everybody who waits at this node. `run` looks for them while the node is unsealed."""
+    """The registry of this node's watches. `run` checks them while the node is unsealed."""
 
     def __init__(self) -> None:
-        """Nobody may wait yet."""
+        """Create an empty registry, which rejects watches until `run` starts."""
         self._waiting: dict[asyncio.Task[Any], Waiting] = {}
         self._of_token: Counter[str] = Counter()
         self._size = 0
         self._written = asyncio.Event()
         self._standing: Callable[[], Standing] | None = None
-        """None while nobody may wait."""
+        """None while watches are rejected."""
 
     def __len__(self) -> int:
-        """How many wait."""
+        """Return the number of pending watches."""
         return len(self._waiting)
 
     def add(self, one: Waiting) -> None:
-        """Give the task that answers a place. Raises TooManyRequests or Unavailable."""
+        """Register a watch for the current task. Raises TooManyRequests or Unavailable."""
         if self._standing is None:
             raise Unavailable(SEALED)
         if len(self) >= QUESTIONS_MAX:
@@ -112,7 +112,7 @@ class Watchers:
         self._size += one.size
 
     def forget(self, task: asyncio.Task[Any]) -> None:
-        """Free the place of a task whose client has gone, if it has one."""
+        """Unregister the watch of a task whose client has disconnected, if it has one."""
         one = self._waiting.pop(task, None)
         if one is None:
             return
@@ -123,22 +123,22 @@ class Watchers:
             del self._of_token[one.token]
 
     def notice(self, _index: int) -> None:
-        """Something was written. Called after every batch, so it does next to nothing."""
+        """Wake the loop after a write. Called after every batch, so it must be very cheap."""
         if self._waiting:
             self._written.set()
 
     def end(self, reason: str) -> None:
-        """Send everybody away, and let nobody wait until `run` begins again."""
+        """End all watches, and reject new ones until `run` starts again."""
         self._standing = None
         self.dismiss(reason)
 
     async def run(self, standing: Callable[[], Standing]) -> None:
-        """Look after each write for those who wait, and send them away when they had better ask elsewhere."""
+        """Check the watches after each write, and end them when their clients should retry on another node."""
         self._standing = standing
         try:
             while True:
                 with suppress(TimeoutError):
-                    # Not `wait_for`: in Python 3.11 it loses a cancellation that comes together with a write.
+                    # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a write.
                     async with asyncio.timeout(_TICK_SECONDS):
                         await self._written.wait()
                 self._end_outdated(standing())
@@ -149,18 +149,18 @@ class Watchers:
             self.end(SEALED)
 
     def dismiss(self, reason: str) -> None:
-        """Send everybody away who waits now."""
+        """End all pending watches with the given reason."""
         for one in self._waiting.values():
             one.settle(nothing(reason))
 
     def _end_outdated(self, now: Standing) -> None:
-        """Send away who came under another standing; not who came after the change."""
+        """End the watches that a change of cluster state invalidates, but not those registered after the change."""
         for one in self._waiting.values():
             if one.standing is not None and (reason := reason_to_end(one.standing, now)):
                 one.settle(nothing(reason))
 
     async def _look_for_all(self) -> float:
-        """Look for everybody, with turns for requests between; the seconds that it took."""
+        """Check every watch, yielding to other requests between batches. Return the seconds spent checking."""
         spent, everybody = 0.0, list(self._waiting.values())
         for at in range(0, len(everybody), _LOOKS_PER_TURN):
             began = time.perf_counter()
