@@ -1,1 +1,1 @@
-"""Rate limits: how many requests a client may make."""
+"""Rate limit quotas."""

@@ -1,4 +1,4 @@
-"""Rate-limit rules and their buckets (pure)."""
+"""Rate limit rules and their buckets. Does no I/O."""
 
 from collections.abc import Iterable
 from hashlib import blake2b
@@ -8,10 +8,10 @@ from typing import Final
 import msgspec
 
 CLIENTS_MAX: Final = 1 << 17
-"""Buckets there are. Two clients that fall into one forget each other, which only ever errs in their favour."""
+"""The number of buckets. Two clients that collide reset each other's count, which can only favor them."""
 
 _WINDOW: Final = Struct("=Qddd")
-"""A window: owner, beginning, requests used, and the end of a block; times in seconds."""
+"""A window: owner hash, start time, requests used, and the time a block expires. Times are in seconds."""
 
 TABLE_BYTES: Final = CLIENTS_MAX * _WINDOW.size
 
@@ -19,8 +19,8 @@ TABLE_BYTES: Final = CLIENTS_MAX * _WINDOW.size
 class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
     """One `rate-limit` quota: `rate` requests per `interval` seconds for each client address.
 
-    `path` is empty (global), a mount's path, or a path below one, possibly ending in `*`. With a `role` it counts
-    logins with that role only. A client that went over is refused for `block_interval` seconds.
+    `path` is empty (global), a mount path, or a path below a mount, optionally ending in `*`. With a `role`, the quota
+    counts only logins with that role. A client that exceeds it is blocked for `block_interval` seconds.
     """
 
     name: str
@@ -32,7 +32,7 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
     inheritable: bool = False
 
     def rank(self, path: str) -> int:
-        """How closely the quota's path fits a request's: -1 not at all, 0 global, else more the longer it is."""
+        """Rank how specifically the quota matches a path: -1 for no match, 0 for global, higher for longer paths."""
         if not self.path:
             return 0
         if self.path.endswith("*"):
@@ -43,10 +43,10 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RateLimits:
-    """All quotas, ready to be asked for the one that governs a path: as many steps as the path has segments."""
+    """An index of all quotas. Finding the one that governs a path takes one lookup per path segment."""
 
     def __init__(self, rules: Iterable[RateLimit] = ()) -> None:
-        """Those with a `*` are few, and are looked at one by one, longest first."""
+        """Index the rules. Glob rules are few, so they are scanned linearly, longest first."""
         self._plain: dict[str, RateLimit] = {}
         self._globs: list[RateLimit] = []
         by_role: dict[str, list[RateLimit]] = {}
@@ -62,11 +62,11 @@ class RateLimits:
 
     @property
     def has_roles(self) -> bool:
-        """Whether the role of a login matters."""
+        """Return whether any quota is restricted to a role."""
         return bool(self._of_roles)
 
     def closest(self, path: str, role: str = "") -> RateLimit | None:
-        """The most specific quota that fits; for a login with a role one for that role, if there is any."""
+        """Return the most specific matching quota. For a login, a quota for its role takes precedence."""
         mine = self._of_roles.get(role)
         if mine is not None and (rule := mine.closest(path)) is not None:
             return rule
@@ -80,21 +80,21 @@ class RateLimits:
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """Whether a request may pass, and if not, when to try again."""
+    """Whether a request is allowed and, if not, when to retry."""
 
     allowed: bool
     retry_after_seconds: float
 
 
 class Buckets:
-    """Fixed-window counters by (quota, client). Deterministic: `now` is given.
+    """Fixed-window counters by (quota, client). They are deterministic, because the caller passes `now`.
 
-    Several processes may count in one `table`, each as if it were alone: where two count one client in the same
-    microsecond, one request may go uncounted. With a `key` that clients do not know, they cannot choose their bucket.
+    Several processes may share one `table` without locking: if two count the same client in the same microsecond, one
+    request may go uncounted. A secret `key` prevents clients from choosing their bucket.
     """
 
     def __init__(self, table: memoryview | bytearray | None = None, key: bytes = b"") -> None:
-        """All clients start with a full window. A table has `TABLE_BYTES`, zero at first."""
+        """Start every client with its full allowance. A `table` must have `TABLE_BYTES` bytes, initially zero."""
         self._table = bytearray(TABLE_BYTES) if table is None else table
         self._key = key
 

@@ -1,4 +1,4 @@
-"""The store of rate limits, and the check that each request passes."""
+"""Storage of rate limit quotas, and the quota check for each request."""
 
 import math
 from collections.abc import Callable
@@ -15,11 +15,11 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.view import Known
 
 EXEMPT = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/health", "sys/seal-status", "sys/unseal")
-"""Never counted unless the configuration says otherwise: what operators need when all else is on fire."""
+"""The paths that are exempt by default, because operators need them in an emergency."""
 
 
 class QuotaConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """`sys/quotas/config`."""
+    """The settings of `sys/quotas/config`."""
 
     enable_rate_limit_audit_logging: bool = False
     enable_rate_limit_response_headers: bool = False
@@ -32,17 +32,17 @@ class Route(Protocol):
 
     @property
     def type(self) -> EngineType:
-        """How its engine is declared."""
+        """Return the mount's engine type."""
         ...
 
     @property
     def engine(self) -> Engine:
-        """The engine."""
+        """Return the mount's engine."""
         ...
 
 
 def _role_of(request: Request, route: Route | None) -> str:
-    """The role that a login is with, as its method keeps it; empty for every other request."""
+    """Return a login's role as its auth method stores it, or "" for any other request."""
     declaration = request.declaration
     if route is None or route.type.role_of_login is None or declaration is None or not declaration.unauthenticated:
         return ""
@@ -50,7 +50,7 @@ def _role_of(request: Request, route: Route | None) -> str:
         fields = coerce_fields(declaration.fields, request.data, request.fields)
         return route.type.role_of_login(route.engine, msgspec.structs.replace(request, fields=fields))
     except BadRequest:
-        return ""  # it will be refused, and counts all the same
+        return ""  # the request will be rejected, but still counts
 
 
 def _decode(value: bytes) -> RateLimit:
@@ -58,28 +58,28 @@ def _decode(value: bytes) -> RateLimit:
 
 
 class QuotaStore:
-    """Rate limits, kept until the quota generation changes."""
+    """The stored rate limits, cached until the quota generation changes."""
 
     def __init__(self, barrier: Barrier, now: Callable[[], float], buckets: Buckets) -> None:
-        """Nothing is read before the first request. `buckets` may be those of other processes, too."""
+        """Create the store, which loads on first use. `buckets` may be shared with other processes."""
         self._barrier = barrier
         self._view = barrier.view("sys/quota/")
         self._now = now
         self._generation = -1
         self._rules: dict[str, RateLimit] = {}
         self._known: dict[str, Known[RateLimit]] = {}
-        """With another index of a rule its clients have other buckets, in every process."""
+        """A rule's index is part of its bucket keys, so rewriting the rule resets them in every process."""
         self._limits = RateLimits()
         self._config = QuotaConfig()
         self._buckets = buckets
 
     def rules(self) -> dict[str, RateLimit]:
-        """Every rate limit by name."""
+        """Return all rate limits by name."""
         self._load()
         return self._rules
 
     def config(self) -> QuotaConfig:
-        """The settings of all quotas."""
+        """Return the global quota settings."""
         self._load()
         return self._config
 
@@ -94,19 +94,19 @@ class QuotaStore:
         self._limits, self._generation = RateLimits(self._rules.values()), generation
 
     async def put(self, rule: RateLimit) -> None:
-        """Store a rate limit; its clients start anew."""
+        """Store a rate limit, which resets the counts of its clients."""
         with self._view.transaction() as tx:
             tx.put("rate-limit/" + rule.name, msgspec.msgpack.encode(rule))
         await tx.commit()
 
     async def delete(self, name: str) -> None:
-        """Forget a rate limit."""
+        """Delete a rate limit."""
         with self._view.transaction() as tx:
             tx.delete("rate-limit/" + name)
         await tx.commit()
 
     async def configure(self, config: QuotaConfig) -> None:
-        """Store the settings of all quotas."""
+        """Store the global quota settings."""
         with self._view.transaction() as tx:
             tx.put("config", msgspec.msgpack.encode(config))
         await tx.commit()
