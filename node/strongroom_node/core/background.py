@@ -1,4 +1,4 @@
-"""Loops that run until they are stopped, and are started again when they fail."""
+"""Supervised background loops that restart after a failure."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -9,13 +9,13 @@ import structlog
 from strongroom_node.sdk.running import Running
 
 RESTART_SECONDS = 1.0
-"""Pause before a task that failed is started again."""
+"""The delay before a failed task is restarted."""
 
 _log = structlog.get_logger("core")
 
 
 class Background(Running):
-    """Supervises named loops; one that fails is logged and started again, and all end on `stop`."""
+    """A supervisor of named loops. It logs and restarts a loop that fails, and cancels all loops on `stop`."""
 
     def start(self, name: str, loop: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run a loop until `stop`."""
@@ -26,7 +26,7 @@ async def _supervised(name: str, loop: Callable[[], Coroutine[Any, Any, None]]) 
     while True:
         try:
             await loop()
-        except Exception as error:  # noqa: BLE001 -- a supervisor outlives whatever its task raises
+        except Exception as error:  # noqa: BLE001 -- a supervisor must survive any error of its task
             _log.error("background task failed", task=name, error=type(error).__name__, detail=str(error)[:200])
         else:
             return

@@ -1,4 +1,4 @@
-"""Thread pools for long work, such as key generation and password hashes."""
+"""Thread pools for CPU-bound work, such as key generation and password hashing."""
 
 import asyncio
 import os
@@ -14,42 +14,42 @@ from strongroom_node.sdk.errors import Unavailable
 T = TypeVar("T")
 
 WAITING_MAX: Final = 256
-"""Calls that wait for a thread: some 13 s of password hashing on one processor. Callers give up not much later."""
+"""Maximum pending calls: about 13 s of password hashing on one CPU. Clients time out not much later."""
 
 ENGINE_THREADS: Final = 4
-"""For the short work of engines, and as many for their long work; more would only queue on two cores."""
+"""Threads in each of the engines' two pools, for short and for long work. More would only queue on two cores."""
 
 LOGIN_THREADS: Final = len(os.sched_getaffinity(0))
-"""For passwords and certificates of logins: every processor, unless other requests need one."""
+"""Threads that verify passwords and certificates at login: one per CPU, unless other requests need one."""
 
 OTHERS_PER_SECOND: Final = 50
-"""From so many other requests on, one processor is left to them: niceness alone lets each wait for milliseconds."""
+"""Above this rate of other requests, one CPU is reserved for them. Niceness alone delays each by milliseconds."""
 
 _LOOK_SECONDS: Final = 0.25
 
 NICENESS: Final = 10
-"""A thread that wakes up must not push aside the one that answers requests."""
+"""A pool thread that wakes up must not preempt the event loop's thread."""
 
 
 class Blocking:
-    """A pool of threads, and a limit on what waits for them.
+    """A thread pool with a bounded queue.
 
-    `others` counts the other requests that were answered so far. While many are, one thread stands still.
+    `others` returns the number of other requests handled so far. While their rate is high, one thread stays idle.
     """
 
     def __init__(self, name: str, threads: int, others: Callable[[], int] = int) -> None:
-        """No thread is started before there is work."""
+        """Create the pool. Threads start on demand."""
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_stand_back)
         self._threads = self._free = threads
         self._turn = threading.Condition()
         self._others = others
         self._looked = time.monotonic(), others()
         self._kept = 0
-        self._waiting = 0  # calls that are not answered yet
-        self._jobs: dict[asyncio.Task[Any] | None, Future[Any]] = {}  # by the task that waits
+        self._waiting = 0  # calls that are queued or running
+        self._jobs: dict[asyncio.Task[Any] | None, Future[Any]] = {}  # keyed by the awaiting task
 
     async def run(self, work: Callable[..., T], *args: Any) -> T:
-        """Run blocking work in a thread. Raises Unavailable if too much waits already, or once it is forgotten."""
+        """Run blocking work in a thread. Raises Unavailable if the queue is full, or if `forget` drops the work."""
         if self._waiting >= WAITING_MAX:
             raise Unavailable("too many password checks and key generations are waiting; try again later")
         task = asyncio.current_task()
@@ -66,7 +66,7 @@ class Blocking:
             self._waiting -= 1
 
     def _in_turn(self, work: Callable[..., T], *args: Any) -> T:
-        """Run work on this thread of the pool as soon as it may take a processor."""
+        """Run work on the current pool thread as soon as a CPU slot is free."""
         with self._turn:
             self._turn.wait_for(lambda: self._free > self._kept_free())
             self._free -= 1
@@ -78,7 +78,7 @@ class Blocking:
                 self._turn.notify()
 
     def _kept_free(self) -> int:
-        """How many threads stand still, by what was answered since the last look. To be asked with `_turn` held."""
+        """Return how many threads stay idle, based on the recent request rate. The caller must hold `_turn`."""
         (then, before), now, answered = self._looked, time.monotonic(), self._others()
         if now - then >= _LOOK_SECONDS:
             self._kept = int(self._threads > 1 and answered - before > OTHERS_PER_SECOND * (now - then))
@@ -86,17 +86,17 @@ class Blocking:
         return self._kept
 
     def forget(self, task: asyncio.Task[Any]) -> None:
-        """Nobody waits for what a task does: drop its work, unless a thread has begun it."""
+        """Drop the queued work of a task whose client has disconnected, unless a thread has already started it."""
         job = self._jobs.get(task)
         if job is not None:
             job.cancel()
 
     def stop(self) -> None:
-        """Begin nothing more. What runs is not waited for."""
+        """Cancel queued work and shut down without waiting for running work."""
         self._pool.shutdown(wait=False, cancel_futures=True)
 
 
 def _stand_back() -> None:
-    """Let every other thread of this process go first; Linux keeps niceness by thread."""
+    """Lower this thread's priority. Linux tracks niceness per thread."""
     with suppress(OSError):
         os.nice(NICENESS)

@@ -1,4 +1,4 @@
-"""The end of engines that are out of use, beside the requests."""
+"""Closes unused engines in the background."""
 
 import asyncio
 from typing import Final
@@ -9,13 +9,13 @@ from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.running import Running
 
 CLOSE_SECONDS_MAX: Final = 5.0
-"""For one engine. A node that seals waits for it, so it is as long as requests get to finish when the process ends."""
+"""The timeout for closing one engine. Sealing waits for it, so it equals the requests' grace period at shutdown."""
 
 _log = structlog.get_logger("core")
 
 
 def close(engine: Engine, path: str, closing: Running) -> None:
-    """Close the engine that served the mount at `path`, among others. Most hold nothing and cost nothing here."""
+    """Start closing the engine of the mount at `path`. Engines that do not override `close` need no task."""
     if type(engine).close is not Engine.close:
         closing.begin(f"close {path}", _close(engine, path))
 
@@ -26,5 +26,5 @@ async def _close(engine: Engine, path: str) -> None:
             await engine.close()
     except TimeoutError:
         _log.warning("engine not closed in time", path=path)
-    except Exception as error:  # noqa: BLE001  -- an engine may fail in any way; the others are closed all the same
+    except Exception as error:  # noqa: BLE001  -- one engine's failure must not affect the others
         _log.error("engine not closed", path=path, error=type(error).__name__)

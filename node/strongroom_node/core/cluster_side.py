@@ -1,4 +1,4 @@
-"""A node's side of its cluster: the questions that the life of a node has for its storage about other nodes."""
+"""The interface between a node's lifecycle and its cluster, which each storage type implements."""
 
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
@@ -17,117 +17,117 @@ Loop = Callable[[], Coroutine[Any, Any, None]]
 
 
 class Peers(Protocol):
-    """The answers to what other nodes send, apart from their clients' requests."""
+    """Handlers for messages from other nodes, other than forwarded client requests."""
 
     async def heard(self, node_id: str, payload: bytes) -> None:
-        """Take in what another node tells of itself, on the active node. Raises BadRequest."""
+        """Record another node's echo on the active node. Raises BadRequest."""
         ...
 
     async def answer(self, request: Forwarded) -> Answer:
-        """Answer what any node is asked, whichever is active. Raises ForwardRefused."""
+        """Handle a peer request that any node serves, whether active or not. Raises ForwardRefused."""
         ...
 
 
 class Archives(Protocol):
-    """Saves the whole state of a cluster, and restores it."""
+    """Snapshot and restore of a cluster's full state."""
 
     @property
     def snapshots(self) -> Snapshots:
-        """Makes archives."""
+        """Return the component that creates snapshots."""
         ...
 
     @property
     def auto_snapshots(self) -> AutoSnapshots:
-        """Makes them at their times."""
+        """Return the scheduler of automated snapshots."""
         ...
 
     @property
     def restorer(self) -> Restorer:
-        """Puts one in the place of everything."""
+        """Return the component that replaces the full state with a snapshot."""
         ...
 
 
 class ClusterSide(Protocol):
-    """Made for a core by its storage, as `storages/registry.py` says.
+    """A core's view of its cluster, created by its storage as listed in `storages/registry.py`.
 
-    `enter` is called after each unseal, `leave` before each seal.
+    `enter` is called after each unseal, and `leave` before each seal.
     """
 
     @property
     def node_id(self) -> str:
-        """The name of this node among the others; empty for a node alone."""
+        """Return this node's ID in the cluster, or "" for a standalone node."""
         ...
 
     @property
     def gateway(self) -> Gateway | None:
-        """Finds the node that answers a request; None if that is always this one."""
+        """Return the gateway that selects the node for a request, or None if this node handles all requests."""
         ...
 
     @property
     def peers(self) -> Peers | None:
-        """Answers other nodes; None if there are none."""
+        """Return the handlers for peer messages, or None if there are no peers."""
         ...
 
     @property
     def archives(self) -> Archives | None:
-        """Saves and restores the whole state; None where a copy of the files does."""
+        """Return the snapshot components, or None if the storage is backed up by copying its files."""
         ...
 
     @property
     def drill_cluster(self) -> DrillCluster | None:
-        """The cluster as a failover drill uses it; None if there are no other nodes."""
+        """Return the cluster interface for failover drills, or None if there are no other nodes."""
         ...
 
     @property
     def joining(self) -> Joining | None:
-        """Lets a node without keys into a cluster; None if the storage needs none."""
+        """Return the component that joins an uninitialized node to a cluster, or None if the storage needs none."""
         ...
 
     @property
     def is_removed(self) -> bool:
-        """True if this node was a member of a cluster and is none any more."""
+        """Return whether this node has been removed from its cluster."""
         ...
 
     @property
     def is_alone(self) -> bool:
-        """True while no other node can acknowledge anything."""
+        """Return whether this is the only node that can acknowledge writes."""
         ...
 
     @property
     def are_reads_failing(self) -> bool:
-        """True if this node cannot find out whether its state is fresh."""
+        """Return whether this node is unable to confirm that its state is current."""
         ...
 
     def loops(self) -> Mapping[str, Loop]:
-        """Work by name, to run while the node is unsealed."""
+        """Return the named loops that run while the node is unsealed."""
         ...
 
     def duties(self) -> Mapping[str, Loop]:
-        """Work by name, to run while this node is active."""
+        """Return the named loops that run while this node is active."""
         ...
 
     async def found(self) -> None:
-        """Begin a cluster of this node, before it has any key. Raises BadRequest if it belongs to one."""
+        """Bootstrap a cluster of this node, before it has any key. Raises BadRequest if it already belongs to one."""
         ...
 
     async def enter(self) -> None:
-        """Take part, as the barrier is open now. Raises BadRequest or Unavailable."""
+        """Start participating in the cluster after an unseal. Raises BadRequest or Unavailable."""
         ...
 
     async def begin(self) -> None:
-        """Take the first steps of an active node, before its duties."""
+        """Prepare a newly active node, before its duties start."""
         ...
 
     async def leave(self) -> None:
-        """Take no part any more."""
+        """Stop participating in the cluster."""
         ...
 
     def close(self) -> None:
-        """End threads, once the node has left for good."""
+        """Stop the threads after the node has left for the last time."""
         ...
 
     async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
-        """Hand the next root key to the other nodes; records to write in the commit that puts it into force."""
+        """Send the next root key to the other nodes, and return the records to commit when it takes effect."""
         ...
 
     def list_peers(self) -> Mapping[str, Peer]:
@@ -135,32 +135,32 @@ class ClusterSide(Protocol):
         ...
 
     async def hand_over(self) -> bool:
-        """Before this node stops: let another one become active. Whether others go on serving."""
+        """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
         ...
 
     async def step_down(self) -> None:
-        """Give up being active, where another node could take over."""
+        """Step down as the active node, if another node can take over."""
         ...
 
     def leader(self, active_since: str) -> dict[str, Any]:
-        """The body of `sys/leader`."""
+        """Return the body of `sys/leader`."""
         ...
 
     def nodes(self) -> list[dict[str, Any]]:
-        """Every node, for `sys/ha-status`."""
+        """Return all nodes, for `sys/ha-status`."""
         ...
 
     def when_changed(self, listener: Callable[[], None]) -> None:
-        """Call `listener` whenever `is_alone` or the whole state may have changed."""
+        """Call `listener` whenever `is_alone` may have changed or the full state may have been replaced."""
         ...
 
     def watch(self, metrics: Metrics) -> None:
-        """Show the numbers of the cluster."""
+        """Register the cluster's metrics."""
         ...
 
 
 class Alone:
-    """The side of a node whose storage no other node shares."""
+    """The `ClusterSide` of a standalone node, whose storage is not shared."""
 
     node_id = ""
     gateway = None
@@ -172,24 +172,24 @@ class Alone:
     is_alone = True
 
     def __init__(self, _core: object) -> None:
-        """Nobody is there to know the core."""
+        """Ignore the core, which a standalone node does not need here."""
 
     def loops(self) -> Mapping[str, Loop]:
-        """None."""
+        """Return no loops."""
         return {}
 
     duties = loops
 
     async def found(self) -> None:
-        """Nothing has to be there first."""
+        """Do nothing: there is no cluster."""
 
     enter = begin = leave = step_down = found
 
     def close(self) -> None:
-        """Nothing runs."""
+        """Do nothing: there are no threads."""
 
     async def renewed(self, _root_key: bytes) -> Mapping[str, bytes | None]:
-        """None: nobody else has the root key."""
+        """Return no records: no other node holds the root key."""
         return {}
 
     def list_peers(self) -> Mapping[str, Peer]:
@@ -197,11 +197,11 @@ class Alone:
         return {}
 
     async def hand_over(self) -> bool:
-        """Nobody could take over."""
+        """Return False: no other node can take over."""
         return False
 
     def leader(self, _active_since: str) -> dict[str, Any]:
-        """Vault's answer of a storage without high availability."""
+        """Return Vault's response for a storage without high availability."""
         return {
             "ha_enabled": False,
             "is_self": False,
@@ -213,11 +213,11 @@ class Alone:
         }
 
     def nodes(self) -> list[dict[str, Any]]:
-        """None, as in Vault."""
+        """Return no nodes, as Vault does."""
         return []
 
     def when_changed(self, _listener: Callable[[], None]) -> None:
-        """It never changes."""
+        """Ignore the listener: nothing ever changes."""
 
     def watch(self, _metrics: Metrics) -> None:
-        """There are no numbers."""
+        """Register no metrics."""

@@ -1,4 +1,4 @@
-"""What a node needs to know of the server's configuration."""
+"""The part of the server's configuration that the core needs."""
 
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -24,7 +24,7 @@ class CoreConfig:
     raw_endpoint: bool = False
     user_lockout: dict[str, Any] = field(default_factory=dict)
     sanitized: dict[str, Any] = field(default_factory=dict)
-    """The whole configuration without its secrets."""
+    """The full configuration without its secrets."""
     dev_root_token: str = field(default="", repr=False)
     dev_kv_version: str = "2"
     autopilot_seconds: float = UPDATE_SECONDS
@@ -32,4 +32,4 @@ class CoreConfig:
     joins_as_non_voter: bool = False
     snapshot_dirs: tuple[str, ...] = ()
     folder: Path | None = None
-    """Where the node keeps its files; None if it keeps none."""
+    """The node's data directory; None if it stores no files."""

@@ -1,4 +1,4 @@
-"""The systems outside that engines speak to: how each was when it was last asked."""
+"""Health tracking for the external systems that engines call."""
 
 import os
 import ssl
@@ -18,22 +18,22 @@ from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.errors import StorageError
 
 WAITING_MAX: Final = 256
-"""Requests that wait for one system. A database makes some hundred accounts a second, so none waits for long."""
+"""Maximum requests queued for one system. A database creates hundreds of accounts a second, so none waits long."""
 
 SLOW_SECONDS: Final = 1.0
-"""An answer that takes longer makes a system "slow". Most changes take some milliseconds."""
+"""A response that takes longer marks a system as "slow". Most changes take a few milliseconds."""
 
 TRY_SECONDS: Final = 10.0
-"""How long nobody else tries a system that is away while one request does."""
+"""How long other requests are rejected while one request probes an unreachable system."""
 
 ERROR_CHARACTERS_MAX: Final = 512
 _MILLISECONDS: Final = 1000.0
 
 
 class OutsideSystem:
-    """Implements `sdk.connections.Connection`. `state` is "unused", "ok", "slow", "refused" or "away".
+    """The implementation of `sdk.connections.Connection`. `state` is "unused", "ok", "slow", "refused" or "away".
 
-    `since` is when that began, in Unix seconds, `error` the reason if it is bad.
+    `since` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
     """
 
     def __init__(self, mount: Mount, name: str, metrics: Metrics, now: Callable[[], float]) -> None:
@@ -47,11 +47,11 @@ class OutsideSystem:
 
     @property
     def next_try(self) -> float | None:
-        """When the next request may try it, in Unix seconds; None if any may."""
+        """Return the time of the next probe in Unix seconds, or None if all requests are allowed."""
         return self._reach.probe_at if self._reach.is_away else None
 
     def require(self) -> None:
-        """Raise SystemAway while the system is away; one caller passes when it is time to try."""
+        """Raise SystemAway while the system is unreachable. One caller is let through when a probe is due."""
         if not self._reach.is_away:
             return
         now = self._now()
@@ -62,12 +62,12 @@ class OutsideSystem:
         self._reach.probe_at = now + TRY_SECONDS
 
     def retry(self) -> None:
-        """Let the next request try: somebody may have mended what was wrong."""
+        """Let the next request probe the system, because an operator may have fixed the problem."""
         self._reach.probe_at = 0.0
 
     @contextmanager
     def waiting(self) -> Iterator[None]:
-        """Count and time a request that waits for its turn."""
+        """Count and time a queued request. Raises Unavailable if the queue is full."""
         if self.requests_waiting >= WAITING_MAX:
             self._refused()
             raise Unavailable(f"{self._shown} has too much to do: {WAITING_MAX} requests wait for it")
@@ -81,7 +81,7 @@ class OutsideSystem:
 
     @contextmanager
     def asking(self, operation: str) -> Iterator[None]:
-        """Time one exchange, and learn from its end how the system is."""
+        """Time one call and update the system's health from its outcome."""
         began = time.perf_counter()
         try:
             yield
@@ -116,7 +116,7 @@ class OutsideSystem:
 
 @dataclass(frozen=True, slots=True)
 class Configured:
-    """A system that a mount is configured for."""
+    """An external system that a mount is configured for."""
 
     mount: Mount
     name: str
@@ -124,7 +124,7 @@ class Configured:
 
 
 class Connections:
-    """All outside systems, by mount and name. `now` gives Unix seconds."""
+    """All external systems, by mount and name. `now` returns Unix seconds."""
 
     def __init__(self, metrics: Metrics, now: Callable[[], float]) -> None:
         self._metrics = metrics
@@ -132,7 +132,7 @@ class Connections:
         self._known: dict[tuple[str, str, str], OutsideSystem] = {}
 
     def of(self, mount: Mount, name: str) -> OutsideSystem:
-        """What is known of a system of a mount."""
+        """Return the health tracker of a mount's system, creating it on first use."""
         key = mount.accessor, mount.path, name
         found = self._known.get(key)
         if found is None:
@@ -140,7 +140,7 @@ class Connections:
         return found
 
     def configured(self, router: Router) -> list[Configured]:
-        """The systems that the mounts are configured for now; what is known of others is forgotten."""
+        """Return the systems that mounts are currently configured for, and discard the trackers of all others."""
         found = [
             Configured(route.mount, name, self.of(route.mount, name))
             for route in router.all()
@@ -150,12 +150,12 @@ class Connections:
         return found
 
     def forget(self) -> None:
-        """Forget everything: another node speaks to them from now on."""
+        """Discard all trackers, because this node is no longer the active node."""
         self._known.clear()
 
 
 def _names(route: Route) -> tuple[str, ...]:
-    """The systems of a mount; none if its configuration cannot be read, as requests of the mount say."""
+    """Return a mount's system names, or none if its configuration is unreadable; its requests report that error."""
     try:
         return () if route.type.connections is None else tuple(route.type.connections(route.engine))
     except (StorageError, msgspec.DecodeError):
@@ -163,7 +163,7 @@ def _names(route: Route) -> tuple[str, ...]:
 
 
 def _reason(error: Exception) -> str:
-    """Why a system did not answer, or refused."""
+    """Describe why a call failed or was rejected."""
     if isinstance(error, TimeoutError) and not error.errno:
         return "no answer in time"
     if isinstance(error, OSError) and not isinstance(error, ssl.SSLError) and (error.errno or 0) > 0:
@@ -172,5 +172,4 @@ def _reason(error: Exception) -> str:
 
 
 def _since(began: float) -> float:
-    """Milliseconds."""
     return (time.perf_counter() - began) * _MILLISECONDS

@@ -1,4 +1,4 @@
-"""The life of a node: opened by its seal, active or a standby, sealed again, stopped."""
+"""The lifecycle of a node: start, unseal, become active or standby, seal, stop."""
 
 import asyncio
 import time
@@ -37,7 +37,7 @@ from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 
 MAINTENANCE_SECONDS: Final = 60.0
-"""How often the barrier looks whether its key is due for rotation."""
+"""How often the barrier checks whether its key is due for rotation."""
 
 AUDIT: Final = {KIND: "audit"}
 
@@ -45,9 +45,9 @@ _log = structlog.get_logger("core")
 
 
 class Core:
-    """Everything of one node but its listeners. `start` before use, `stop` after.
+    """One node, without its listeners. Call `start` before use and `stop` afterwards.
 
-    `parts` answer requests, `traffic` brings requests to them, `keeper` has the keys.
+    `parts` handle requests, `traffic` dispatches requests to them, and `keeper` manages the keys.
     """
 
     def __init__(
@@ -60,9 +60,10 @@ class Core:
         host: Host | None = None,
         make_side: Callable[["Core"], ClusterSide] = Alone,
     ) -> None:
-        """Build every part; nothing is read or run yet.
+        """Construct all components without reading or starting anything.
 
-        `seal` opens the root key, `old_seal` did so before. `make_side` belongs to the storage.
+        `seal` protects the root key, and `old_seal` is the previous seal during a migration. The storage supplies
+        `make_side`.
         """
         self.store, self.config, self.now = store, config, now
         self.host = host = host or Host()
@@ -81,9 +82,9 @@ class Core:
         self.moves = Moves(parts)
         self.logins = Logins(parts)
         self.pipeline = Pipeline(parts, self.logins, self.require_active)
-        self.background = Background()  # while the barrier is open
-        self.duties = Background()  # while this node is active
-        self.afterwards = Background()  # while the node runs
+        self.background = Background()  # runs while the node is unsealed
+        self.duties = Background()  # runs while this node is active
+        self.afterwards = Background()  # runs until the node stops
         self.periodic = Periodic(parts.mounts, parts.router.of)
         self.keeper = Keeper(
             store.barrier,
@@ -109,15 +110,15 @@ class Core:
     # --- start and stop
 
     async def start(self) -> None:
-        """Open the store. Raises SealConfigInvalid if it was made with a kind of seal that is not configured."""
+        """Open the store. Raises SealConfigInvalid if it was initialized with a seal type that is not configured."""
         await self.store.start()
         self.auditing.open()
         self.keeper.custody.check_kind()
 
     async def auto_unseal(self) -> None:
-        """Unseal if the seal can do it alone; if it is away, go on trying in the background.
+        """Auto-unseal if the seal supports it, retrying in the background while the seal is unreachable.
 
-        Raises what can never work as far as it is known at once: UnwrapFailed, SealConfigInvalid.
+        Raises UnwrapFailed or SealConfigInvalid for a permanent failure that is detected immediately.
         """
         if self.cluster.is_removed:
             _log.error(
@@ -130,10 +131,10 @@ class Core:
             joining.start(self.config.retry_join, non_voter=self.config.joins_as_non_voter)
 
     async def stop(self) -> None:
-        """End background work, forget keys, close the store."""
+        """Stop background work, discard the keys and close the store."""
         if self.cluster.joining is not None:
             await self.cluster.joining.stop()
-        await self.keeper.stop_opening()  # else it could begin background work again
+        await self.keeper.stop_opening()  # otherwise an unseal could restart background work
         await self.afterwards.stop()
         await self._withdraw()
         await self.keeper.stop()
@@ -142,13 +143,13 @@ class Core:
         await self.store.close()
         self.parts.close()
 
-    # --- open and sealed
+    # --- unseal and seal
 
     async def _before_init(self) -> None:
         await self.cluster.found()
 
     async def _on_unsealed(self) -> None:
-        """Take part in the cluster; begin what every unsealed node does, and on the active node its duties."""
+        """Enter the cluster and start the work of an unsealed node, including the duties if it is active."""
         self.parts.router.reopen()
         await self.cluster.enter()
         for name, loop in self.cluster.loops().items():
@@ -165,7 +166,7 @@ class Core:
         _log.info("vault is sealed")
 
     async def _withdraw(self) -> None:
-        """Hand over what others can take, and end all work that needs an open barrier."""
+        """Leave the cluster, and stop all work that needs an unsealed barrier."""
         await self._stop_drill()
         await self.auditing.seal()
         await self.background.stop()
@@ -180,7 +181,7 @@ class Core:
     # --- active
 
     async def _begin_duties(self) -> None:
-        """Make what the cluster lacks, found it if it is new, then begin the work that only the active node does."""
+        """Create any missing initial records, then start the work that only the active node does."""
         parts = self.parts
         await self.cluster.begin()
         await parts.tokens.prepare()
@@ -198,7 +199,7 @@ class Core:
             self.duties.start(name, loop)
 
     async def _end_duties(self) -> None:
-        """End them, and what engines hold outside: the next active node has to open that."""
+        """Stop the duties and close the engines' external connections, which the next active node will open."""
         self.parts.watchers.dismiss(DEPOSED)
         await self.duties.stop()
         self.parts.router.forget()
@@ -210,29 +211,29 @@ class Core:
             await asyncio.sleep(MAINTENANCE_SECONDS)
 
     async def _renew_secrets(self, root_key: bytes) -> Mapping[str, bytes | None]:
-        """Whatever would open a door to somebody who once had a member's keys, made anew with the root key."""
+        """Return the records that replace, along with the root key, every secret that a former member could know."""
         return {**self.parts.tokens.renewed(), **self.parts.wrapping.renewed(), **await self.cluster.renewed(root_key)}
 
     async def _send_audit_links(self, links: list[Told]) -> None:
-        """Have the active node write down how far the audit records of this one go."""
+        """Send this node's audit chain links to the active node, which stores them as anchors."""
         gateway = self.cluster.gateway
         if gateway is None or self.is_active:
             await self.auditing.anchors.note(self.cluster.node_id, links)
         else:
             await gateway.send(AUDIT, msgpack.encode(links))
 
-    # --- events of the cluster
+    # --- cluster events
 
     def lost(self) -> None:
-        """This node can serve no longer: it must not go on with old keys or old data."""
+        """Seal this node because it can no longer serve: it must not continue with stale keys or data."""
         self.background.start("sealing", self.keeper.seal)
 
     def locked_out(self) -> None:
-        """A snapshot of other keys was restored: all ends, and a seal that opens by itself opens again."""
+        """Seal this node because the store now has different keys, then auto-unseal if the seal supports it."""
         self.afterwards.start("opening", self._open_again)
 
     def replaced(self) -> None:
-        """The whole state is another one: nothing that was made of the one before may be used."""
+        """Invalidate everything derived from the previous state, after the full state was replaced."""
         self.parts.watchers.dismiss(RESTORED)
         self.parts.router.forget()
         self.activity.renew()
@@ -247,18 +248,18 @@ class Core:
 
     @property
     def is_active(self) -> bool:
-        """Whether this node is unsealed and orders writes."""
+        """Return whether this node is unsealed and is the leader."""
         return not self.parts.barrier.is_sealed and self.store.log.is_active
 
     async def require_active(self) -> None:
-        """Raise NotActive unless it is certain that this node is the active one, not only that it was."""
+        """Raise NotActive unless this node is confirmed to be the active node now, and not merely believes so."""
         if self.is_active and self.cluster.gateway is not None:
             await self.cluster.gateway.fresh()
         if not self.is_active:
             raise NotActive("the active node answers this path")
 
     def health(self) -> dict[str, Any]:
-        """The body of `sys/health`."""
+        """Return the body of `sys/health`."""
         return status.health(
             self.parts,
             self.auditing,
@@ -268,21 +269,21 @@ class Core:
         )
 
     def leader(self) -> dict[str, Any]:
-        """The body of `sys/leader`. Raises Sealed."""
+        """Return the body of `sys/leader`. Raises Sealed."""
         if self.keeper.is_sealed:
             raise Sealed
         told = self.cluster.leader(format_micros(micros(self.active_since)))
-        if self.cluster.are_reads_failing and not told["is_self"]:  # it followed that node, and hears nobody now
+        if self.cluster.are_reads_failing and not told["is_self"]:  # the last known leader is now unreachable
             told |= {"leader_address": "", "leader_cluster_address": ""}
         return told
 
-    # --- another node in its place
+    # --- failover
 
     def _standing(self) -> Standing:
         return Standing(self.store.log.era, self.cluster.are_reads_failing)
 
     async def hand_over(self) -> bool:
-        """Before this node stops: let another one become active. Whether others go on serving."""
+        """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
         self.parts.watchers.end(SEALED)
         await self._stop_drill()
         return not self.parts.barrier.is_sealed and await self.cluster.hand_over()

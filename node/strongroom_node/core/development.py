@@ -1,4 +1,4 @@
-"""The first steps of a development server, which forgets everything when it stops."""
+"""Setup of a development server, which keeps its data only in memory."""
 
 from strongroom_node.core.ceremonies import Keeper
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
@@ -7,7 +7,7 @@ from strongroom_node.core.parts import Parts
 
 
 async def make_development(keeper: Keeper, parts: Parts) -> str:
-    """Initialise with one key share, unseal, make the configured root token and mount KV at `secret/`.
+    """Initialize with one key share, unseal, create the configured root token and mount KV at `secret/`.
 
     Returns the key share in base64.
     """

@@ -1,4 +1,4 @@
-"""Writes the first records of a new cluster when it is first unsealed: its identity and its mounts."""
+"""Writes the initial records of a new cluster at its first unseal: its identity and its default mounts."""
 
 import msgspec
 
@@ -13,7 +13,7 @@ PRODUCT_VERSION = f"{VAULT_VERSION}+strongroom.0.1.0"
 
 
 async def found(mounts: MountTable, settings: Settings, cluster_name: str, now: float) -> bool:
-    """Write name, id and default mounts unless they are there. True if this made a new cluster."""
+    """Write the cluster's name, ID, default mounts and version entry if missing. Return whether it is new."""
     is_new = not settings.read("cluster").get("id")
     if is_new:
         name = cluster_name or f"vault-cluster-{random_bytes(4).hex()}"
@@ -32,7 +32,7 @@ async def found(mounts: MountTable, settings: Settings, cluster_name: str, now: 
 
 
 def development_secrets(now: float, version: str) -> Mount:
-    """The `secret/` mount of a development server."""
+    """Return the `secret/` mount of a development server."""
     return msgspec.convert(
         {
             "uuid": random_uuid(),

@@ -1,4 +1,4 @@
-"""The process around a core: what it counts with, and the levers that `sys/` pulls."""
+"""Services that the server process provides to a core: metrics, rate limit buckets, and hooks for `sys/`."""
 
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
@@ -20,25 +20,25 @@ def _no_log(_level: str, _format: str) -> Pieces:
 
 
 def _keep_level(_level: str, _name: str) -> None:
-    """A process without a log has no levels."""
+    """Do nothing: a process without a log has no log levels."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Host:
-    """Given to a core when it is made. The defaults are those of a core without a server, as tests have it."""
+    """The process services passed to a core. The defaults suit a core without a server, as in tests."""
 
     metrics: Metrics = field(default_factory=Metrics)
     buckets: Buckets = field(default_factory=Buckets)
-    """Count requests against rate limits, for all processes of the node."""
+    """Rate limit counters, shared by all processes of the node."""
     audit_rules: Rules = field(default_factory=Rules)
     companions: Mapping[str, Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=dict)
-    """Run while the barrier is open."""
+    """Loops that run while the node is unsealed."""
     in_flight: Callable[[], dict[str, Any]] = dict
-    """Requests that other processes of the node are answering."""
+    """Returns the in-flight requests of the node's other processes."""
     log_levels: Callable[[], dict[str, str]] = dict
     set_log_level: Callable[[str, str], None] = _keep_level
-    """Takes a level, empty for the configured one, and the name of a logger, empty for all."""
+    """Takes a level ("" for the configured one) and a logger name ("" for all loggers)."""
     follow_log: Callable[[str, str], Pieces] = _no_log
-    """Takes the least severe level and the format of the lines."""
+    """Takes the minimum level and the log format."""
     reload: Callable[[str], Awaitable[bool]] = _nothing_to_reload
-    """Reads a part of the configuration again; whether that was possible."""
+    """Reloads one part of the configuration, and returns whether that was possible."""

@@ -1,4 +1,4 @@
-"""Joining a cluster, as far as a node can without its seal: asked for by an operator, or configured (`retry_join`)."""
+"""The steps of joining a cluster that need no seal, started by an operator or by `retry_join`."""
 
 import asyncio
 import time
@@ -27,14 +27,14 @@ if TYPE_CHECKING:
 _log = structlog.get_logger("core.ha")
 
 RETRY_SECONDS: Final = 2.0
-"""Pause between two rounds of asking, as in Vault."""
+"""The delay between join attempts, as in Vault."""
 
 _REASONS: Final = (JoinUnanswered, RequestError, UnwrapFailed, SealUnavailable, SealRefused, SealConfigInvalid)
-"""Why a node may not come in yet."""
+"""The errors after which a join may be retried."""
 
 
 class Joining:
-    """Finds an invitation, and gives it to the keeper of the keys. `is_removed`: this node is no member any more."""
+    """Obtains an invitation from a member and passes it to the `Keeper`. `is_removed` reports this node's removal."""
 
     def __init__(self, store: RaftStore, keeper: "Keeper", is_removed: Callable[[], bool]) -> None:
         self._store = store
@@ -44,10 +44,10 @@ class Joining:
         self._repeats = Repeats(time.monotonic)
 
     async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, retries: bool) -> bool:
-        """Ask to be let in. True once a member has answered, or if this node has keys already.
+        """Request to join a cluster. Return True once a member has responded, or if this node is initialized.
 
-        With `retries` it goes on in the background if nobody answers now. Raises BadRequest, also on a node that was
-        removed, or Unavailable.
+        With `retries`, a failed attempt continues in the background and also returns True. Raises BadRequest, also on a
+        node that was removed, or Unavailable.
         """
         if self._keeper.is_initialized:
             if self._keeper.is_sealed and self._is_removed():
@@ -65,7 +65,7 @@ class Joining:
         return True
 
     async def answer(self, body: object) -> dict[str, Any]:
-        """`sys/storage/raft/join`. Raises BadRequest or Unavailable."""
+        """Handle `sys/storage/raft/join`. Raises BadRequest or Unavailable."""
         asked = read_body(JoinBody, body)
         target = JoinTarget(
             api_address=asked.leader_api_addr,
@@ -80,13 +80,13 @@ class Joining:
         return {"joined": await self.join((target,), non_voter=asked.non_voter, retries=asked.retry)}
 
     def start(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> None:
-        """Go on asking in the background until this node is a member."""
+        """Retry joining in the background until this node is a member."""
         asking = self._asking(targets, non_voter=non_voter)
         self._keeper.asks_to_join = True
         self._background.start("joining", lambda: self._retry(asking))
 
     async def stop(self) -> None:
-        """Ask no more."""
+        """Stop retrying."""
         await self._background.stop()
 
     def _asking(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> Asking:

@@ -1,4 +1,4 @@
-"""Calls engines outside of requests: to revoke and renew secrets, and to run tasks that are due."""
+"""Calls engines outside of requests, to revoke and renew secrets and to run due tasks."""
 
 from collections.abc import Sequence
 
@@ -13,20 +13,20 @@ from strongroom_storage.transaction import Transaction
 
 
 class LeasedSecrets:
-    """Finds the engine of a lease or a task, wherever its mount stands by now."""
+    """Dispatches to the engine of a lease or a task, even if its mount has moved."""
 
     def __init__(self, mounts: MountTable, router: Router) -> None:
         self._mounts = mounts
         self._router = router
 
     async def revoke(self, lease: Lease) -> None:
-        """Have the engine take back what it leased. Raises if it cannot now."""
+        """Revoke a leased secret through its engine. Raises if that fails."""
         found = self._secret_of(lease)
         if found is not None and found[1].revoke is not None:
             await found[1].revoke(found[0].engine, _request(Operation.REVOKE, found[0], lease))
 
     async def revoke_together(self, leases: Sequence[Lease]) -> bool:
-        """The same for leases of one mount and kind, all or none; False if the engine can do that only one by one."""
+        """Revoke leases of one mount and kind as a batch. Return False if the engine has no batch revocation."""
         found = self._secret_of(leases[0])
         if found is None or found[1].revoke is None:
             return True
@@ -45,7 +45,7 @@ class LeasedSecrets:
                 found[1].drop(own, lease.internal)
 
     async def renew(self, lease: Lease, increment: float) -> Response:
-        """Ask the engine to renew a lease. Raises BadRequest if it cannot be renewed."""
+        """Renew a lease through its engine. Raises BadRequest if it is not renewable."""
         found = self._secret_of(lease)
         if found is None or found[1].renew is None:
             raise BadRequest("lease is not renewable")
@@ -55,18 +55,18 @@ class LeasedSecrets:
         return await found[1].renew(route.engine, request) or Response()
 
     async def prolong(self, lease: Lease, expire_time: float) -> None:
-        """Have the engine set the new end of a lease where the secret is."""
+        """Have the engine set a lease's new expiry in the external system."""
         found = self._secret_of(lease)
         if found is not None and found[1].prolong is not None:
             await found[1].prolong(found[0].engine, _request(Operation.RENEW, found[0], lease), expire_time)
 
     async def run_task(self, accessor: str, kind: str, name: str) -> float | None:
-        """Have the engine do a task; when the next one is, None for never. Raises SystemAway for a tainted mount."""
+        """Run an engine's task and return its next due time, or None. Raises SystemAway for a tainted mount."""
         mount = self._mounts.by_accessor(accessor)
         if mount is None:
             return None
         if mount.tainted:
-            raise SystemAway("the mount is being disabled or moved")  # then the task is tried again soon
+            raise SystemAway("the mount is being disabled or moved")  # causes an early retry
         route = self._router.of(mount)
         task = next((task for task in route.type.tasks if task.name == kind), None)
         if task is None:
@@ -74,14 +74,14 @@ class LeasedSecrets:
         return await task.run(route.engine, name)
 
     def _secret_of(self, lease: Lease) -> tuple[Route, SecretType] | None:
-        """The engine of a lease; None if its mount is gone with all it knew."""
+        """Return the route and secret type of a lease, or None if its mount no longer exists."""
         mount = self._mounts.by_accessor(lease.mount_accessor)
         if mount is None:
             return None
         route = self._router.of(mount)
         secret = route.secret_type(lease.kind)
         if secret is None:
-            # The secret may well live: to say that it was taken back would be a lie.
+            # The secret may still be valid, so it must not be reported as revoked.
             raise Internal(f'the engine at "{mount.path}" does not know secrets of type "{lease.kind}"')
         return route, secret
 

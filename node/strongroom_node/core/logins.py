@@ -1,4 +1,4 @@
-"""Turns an auth method's answer into an entity, a second factor if one is demanded, a token and its lease."""
+"""Completes an auth method's login: resolves the entity, enforces MFA, and issues the token and its lease."""
 
 from collections.abc import Iterable
 from typing import Any, Final
@@ -29,7 +29,7 @@ _HEADER: Final = "X-Vault-MFA"
 
 
 class Logins:
-    """Finishes logins: alias to entity, second factor, entity's policies, mount's limits, token."""
+    """Completes logins in this order: entity lookup, MFA, identity policies, mount limits, token creation."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
@@ -37,9 +37,9 @@ class Logins:
         self._pending = PendingLogins(parts.identity.mfa)
 
     async def finish(self, request: Request, route: Route, response: Response) -> None:
-        """Put the token of `response.login` into `response.auth`, or the second factor that it needs.
+        """Set `response.auth` to the token for `response.login`, or to the login's MFA requirement.
 
-        Raises PermissionDenied if its entity is disabled, or the factor in the request's header is wrong.
+        Raises PermissionDenied if the entity is disabled, or if the MFA credential in the request's header is wrong.
         """
         login, mount = response.login, route.mount
         if not isinstance(login, Login):
@@ -49,7 +49,7 @@ class Logins:
         login = _placed(login, mount, request.remote_address)
         enforcements = self._demanded(mount, entity_id)
         if enforcements and not entity_id:
-            raise PermissionDenied  # nobody whose second factor could be known
+            raise PermissionDenied  # MFA cannot be verified without an entity
         factors = _factors(request) if enforcements else {}
         if enforcements and not factors:
             made = await self._pending.keep(
@@ -68,15 +68,15 @@ class Logins:
             try:
                 await self._require(enforcements, entity_id, factors, request.remote_address)
             except PermissionDenied:
-                raise PermissionDenied from None  # as Vault tells it; a login in two steps gives the reasons
+                raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
             require_unchanged(changes, self._changes(mount, changes))
         await self._issue(login, entity_id, mount, request.path, response)
 
     async def resume(self, login_id: str, factors: Factors) -> Response:
-        """The token of a login that waited for its second factor.
+        """Validate the MFA credentials of a pending login and issue its token.
 
-        Raises BadRequest if no such login waits or its user or role was changed, PermissionDenied with the reasons if
-        the factor is wrong.
+        Raises BadRequest if no such login is pending or its user or role has changed, and PermissionDenied with the
+        reasons if a credential is wrong.
         """
         parts, pending = self._parts, self._pending.get(login_id)
         mount = None if pending is None else parts.mounts.by_accessor(pending.accessor)
@@ -94,12 +94,15 @@ class Logins:
         return response
 
     def _changes(self, mount: Mount, records: Iterable[str]) -> dict[str, int]:
-        """When each of a mount's records was changed last, as an index of the log; 0 for one that is not there."""
+        """Return the log index of the last change to each of a mount's records; 0 for a missing record."""
         view = self._parts.barrier.view(mount.storage_prefix)
         return {key: view.index_of(key) for key in records}
 
     async def _entity_of(self, login: Login, route: Route) -> str:
-        """The caller's entity, made if it is absent; empty for a login without a name. Raises PermissionDenied."""
+        """Return the caller's entity ID, creating the entity if needed; "" without an alias.
+
+        Raises PermissionDenied.
+        """
         if not login.alias:
             return ""
         identity = self._parts.identity
@@ -146,9 +149,10 @@ class Logins:
 
 
 def _placed(login: Login, mount: Mount, address: str) -> Login:
-    """The login with its mount in its name, and bound to the address if it is to be.
+    """Prefix the login's display name with its mount, and bind the token to the address if configured.
 
-    Callers may choose their names, and engines give them to other systems, where a NUL ends a text.
+    Unprintable characters are replaced: callers may choose their names, and engines pass them to external systems,
+    where a NUL terminates a string.
     """
     name = f"{mount.path.removeprefix('auth/')}{login.display_name}".rstrip("/").replace("/", "-")
     if not name.isprintable():

@@ -19,12 +19,12 @@ _FOLDERS = ("mounts/", "auth/")
 
 
 def new_accessor(kind: str) -> str:
-    """A mount accessor as Vault prints it: `kv_1a2b3c4d`."""
+    """Generate a mount accessor in Vault's format: `kv_1a2b3c4d`."""
     return f"{kind}_{random_bytes(4).hex()}"
 
 
 def default_mounts(now: float) -> list[Mount]:
-    """What a new cluster starts with."""
+    """Return the mounts of a new cluster."""
 
     def make(path: str, kind: str, description: str, **more: object) -> Mount:
         accessor = new_accessor(f"auth_{kind}" if more.get("is_auth") else kind)
@@ -44,13 +44,13 @@ def default_mounts(now: float) -> list[Mount]:
 
 
 class MountTable:
-    """The mounts, read through the barrier and kept until the table's generation changes.
+    """The mounts, read through the barrier and cached until the table's generation changes.
 
-    `limits_usual` are the server's own; a mount may have others.
+    `limits_usual` are the server's default lease limits, which a mount may override.
     """
 
     def __init__(self, barrier: Barrier, limits_usual: Limits) -> None:
-        """Nothing is read before the barrier is open."""
+        """Create the table without reading anything, because the barrier may be sealed."""
         self._barrier = barrier
         self._view = barrier.view("core/")
         self.limits_usual = limits_usual
@@ -60,11 +60,11 @@ class MountTable:
 
     @property
     def generation(self) -> int:
-        """Changes whenever any mount changed."""
+        """Return a counter that changes whenever any mount changes."""
         return self._barrier.generation("mounts")
 
     def all(self) -> dict[str, Mount]:
-        """Every mount by its path; auth methods begin with `auth/`. The same object until any mount changes."""
+        """Return all mounts by path, as the same object until a mount changes. Auth paths start with `auth/`."""
         generation = self._barrier.generation("mounts")
         if generation != self._generation:
             self._known = {folder: self._view.table(folder, _decode, known) for folder, known in self._known.items()}
@@ -74,18 +74,18 @@ class MountTable:
         return self._mounts
 
     def get(self, path: str) -> Mount | None:
-        """The mount at exactly this path."""
+        """Return the mount at exactly this path, or None."""
         return self.all().get(path)
 
     def by_accessor(self, accessor: str) -> Mount | None:
-        """The mount with this accessor."""
+        """Return the mount with this accessor, or None."""
         return next((mount for mount in self.all().values() if mount.accessor == accessor), None)
 
     def require_live(self, mount: Mount, path: str) -> Mount:
-        """The mount's entry as it is now. Raises NotFound if it is gone, or about to go.
+        """Return the mount's current entry. Raises NotFound if the mount is deleted or tainted.
 
-        To be asked again before something is handed out that the mount's end must take back: the request may have
-        waited long since it was routed.
+        Call this again before issuing anything that disabling the mount must revoke: the request may have waited a long
+        time since it was routed.
         """
         now = self.by_accessor(mount.accessor)
         if now is None or now.tainted:
@@ -93,12 +93,12 @@ class MountTable:
         return now
 
     def limits(self, mount: Mount) -> Limits:
-        """How long the mount's leases last; a mount may raise the server's maximum."""
+        """Return the mount's lease TTL limits. A mount may exceed the server's maximum."""
         usual = self.limits_usual
         return Limits(mount.config.default_lease_ttl or usual.default, mount.config.max_lease_ttl or usual.max)
 
     async def add(self, mount: Mount) -> None:
-        """Put a new mount into the table. Raises BadRequest when its path is taken."""
+        """Add a mount to the table. Raises BadRequest if its path is in use."""
         with self._view.transaction() as tx:
             self._put(tx, mount)
         await tx.commit()
@@ -106,7 +106,8 @@ class MountTable:
     async def replace(self, before: Mount, after: Mount) -> None:
         """Write a changed entry.
 
-        Raises BadRequest if it is not `before` any more, lest one change undoes another, or if its new path is taken.
+        Raises BadRequest if the stored entry is no longer `before`, which prevents lost updates, or if the new path is
+        in use.
         """
         with self._view.transaction() as tx:
             if tx.get_checked(_key(before), _decode) != before:
@@ -115,7 +116,7 @@ class MountTable:
         await tx.commit()
 
     def _put(self, tx: Transaction, mount: Mount) -> None:
-        """Write an entry; other mounts are looked for in what is in flight as well."""
+        """Write an entry, checking its path against both applied and in-flight mounts."""
         others: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
         for folder in _FOLDERS:
             others |= {uuid: tx.get_checked(folder + uuid, _decode) for uuid in tx.unapplied(folder)}
@@ -124,13 +125,13 @@ class MountTable:
         tx.put(_key(mount), msgspec.msgpack.encode(mount))
 
     async def remove(self, mount: Mount) -> None:
-        """Forget a mount whose storage and leases are gone already."""
+        """Delete the entry of a mount whose storage and leases have already been removed."""
         with self._view.transaction() as tx:
             tx.delete(_key(mount))
         await tx.commit()
 
     def check_free(self, path: str) -> None:
-        """Raises BadRequest if a mount stands at, above or below `path`."""
+        """Raise BadRequest if a mount exists at, above or below `path`."""
         _require_free(path, self.all())
 
 
@@ -141,7 +142,7 @@ def _require_free(path: str, paths: Iterable[str]) -> None:
 
 
 def no_route(path: str) -> NotFound:
-    """What a path without a mount is answered with."""
+    """Return the error for a path that no mount serves."""
     return NotFound(f'no handler for route "{path}". route entry not found.')
 
 
@@ -154,7 +155,7 @@ def _decode(value: bytes) -> Mount:
 
 
 def mount_path(path: str, *, is_auth: bool = False) -> str:
-    """A mount path in its one form: no doubled slashes, a slash at the end, `auth/` in front of auth methods.
+    """Normalize a mount path: no repeated slashes, a trailing slash, and the prefix `auth/` for auth methods.
 
     Raises BadRequest for empty, padded or relative paths.
     """

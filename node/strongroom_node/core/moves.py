@@ -13,30 +13,30 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_storage.transaction import DELETE_TREE_KEYS_MAX
 
 STATUSES_MAX = 100
-"""Moves whose outcome is remembered."""
+"""The number of recent moves whose status is kept in memory."""
 
 _log = structlog.get_logger("core")
 
 
 class Moves:
-    """Disables and moves mounts in steps that may be interrupted and begun again."""
+    """Mount operations. Disabling and moving run in steps that are safe to interrupt and repeat."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
         self._statuses: OrderedDict[str, dict[str, Any]] = OrderedDict()
 
     async def enable(self, mount: Mount) -> None:
-        """Put a new mount into service."""
+        """Enable a new mount."""
         await self._parts.mounts.add(mount)
         _log.info("mounted", path=mount.path, type=mount.type)
 
     async def tune(self, before: Mount, after: Mount) -> None:
-        """Write a mount's new settings, and let its engine take them up."""
+        """Write a mount's new settings, and close its engine so that the next instance uses them."""
         await self._parts.mounts.replace(before, after)
         self._parts.router.refresh()
 
     async def disable(self, mount: Mount) -> None:
-        """Taint, revoke, delete, forget. What fails half-way is finished by asking again."""
+        """Taint a mount, revoke its leases, and delete its data and its entry. Repeat the call after a failure."""
         parts = self._parts
         tainted = await self._taint(mount)
         await parts.leases.revoke_prefix(mount.path)
@@ -54,9 +54,9 @@ class Moves:
         _log.info("unmounted", path=mount.path, type=mount.type)
 
     async def move(self, mount: Mount, target: str, migration: str) -> None:
-        """Taint, revoke the leases of the old path, then answer on the new one; data stay where they are.
+        """Taint a mount, revoke the leases of its old path, and serve it at the new path. Its data is not moved.
 
-        After a crash on the way the mount stays tainted until the move is asked for again.
+        After a crash during the move, the mount stays tainted until the move is repeated.
         """
         parts = self._parts
         tainted = await self._taint(mount)
@@ -67,7 +67,7 @@ class Moves:
             await parts.mounts.replace(tainted, msgspec.structs.replace(mount, path=target, tainted=False))
             parts.router.refresh()
         except BaseException:
-            with suppress(BadRequest):  # it has moved after all, if only the waiting was broken off
+            with suppress(BadRequest):  # the move may have committed if only the wait was canceled
                 await parts.mounts.replace(tainted, mount)
             self._remember(migration, {**info, "status": "failure"})
             raise
@@ -75,15 +75,16 @@ class Moves:
         _log.info("mount moved", source=mount.path, target=target, migration_id=migration)
 
     async def _taint(self, mount: Mount) -> Mount:
-        """Refuse new requests, so that nothing is handed out behind the revocation's back."""
+        """Make the mount reject new requests, so that no lease is issued during the revocation."""
         tainted = msgspec.structs.replace(mount, tainted=True)
         await self._parts.mounts.replace(mount, tainted)
-        # What was decided before the taint was applied stands before this second write, and is there when it is.
+        # Writes that started before the taint was applied precede this second write in the log, so they are applied
+        # once it completes.
         await self._parts.mounts.replace(tainted, tainted)
         return tainted
 
     def warn_of_interrupted(self) -> None:
-        """Log mounts whose removal or move was broken off: they answer nothing until it is asked for again."""
+        """Log mounts whose removal or move was interrupted. They serve no requests until it is repeated."""
         for mount in self._parts.mounts.all().values():
             if mount.tainted:
                 _log.warning(
@@ -98,6 +99,6 @@ class Moves:
             self._statuses.popitem(last=False)
 
     def status(self, migration: str) -> dict[str, Any] | None:
-        """How a move went, if it is remembered."""
+        """Return the status of a move, or None if it is unknown."""
         info = self._statuses.get(migration)
         return None if info is None else {"migration_id": migration, "migration_info": info}

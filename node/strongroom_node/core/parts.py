@@ -1,4 +1,4 @@
-"""The parts that answer a request. A worker process has exactly these; the life of a node is in `core.py`."""
+"""The components that handle a request. A worker process has only these; `core.py` adds the node's lifecycle."""
 
 import time
 from collections.abc import Awaitable, Callable
@@ -37,7 +37,7 @@ from strongroom_storage.barrier.barrier import Barrier
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """Everything that the steps of a request use. `make_parts` puts it together."""
+    """All components that the pipeline's steps use, as assembled by `make_parts`."""
 
     config: CoreConfig
     now: Callable[[], float]
@@ -65,7 +65,7 @@ class Parts:
     watchers: Watchers
 
     def close(self) -> None:
-        """End the threads."""
+        """Stop the thread pools."""
         self.engine_work.stop()
         self.long_work.stop()
         self.login_work.stop()
@@ -81,10 +81,10 @@ def make_parts(
     require_active: Callable[[], Awaitable[None]],
     now: Callable[[], float] = time.time,
 ) -> Parts:
-    """Build every part; nothing is read or run yet.
+    """Construct all components without reading or starting anything.
 
-    `buckets` count requests for all processes of the node. `require_active` raises NotActive unless it is certain that
-    this node is the active one.
+    `buckets` count requests for all processes of the node. `require_active` raises NotActive unless this node is
+    confirmed as the active node.
     """
     mounts = MountTable(barrier, Limits(config.default_lease_ttl, config.max_lease_ttl))
     policies = PolicyStore(barrier, now)
@@ -140,7 +140,7 @@ def _make_services(
     tasks: Tasks,
     now: Callable[[], float],
 ) -> EngineServices:
-    """The parts that engines may use."""
+    """Construct the services that engines may use."""
     return EngineServices(
         now=now,
         mounts=mounts,

@@ -12,26 +12,26 @@ from strongroom_node.core.router import Route
 from strongroom_node.sdk.mount import Mount
 
 PERIOD_SECONDS: Final = 60.0
-"""Vault's number: how exact a time can be that an engine promises. A mount with nothing due costs one seek."""
+"""Vault's interval, which bounds the precision of periodic work. A mount with nothing due costs one seek."""
 
 MOUNT_SECONDS_MAX: Final = 30.0
-"""A mount with much to do goes on in the next round."""
+"""The timeout for one mount. A mount with more work continues in the next round."""
 
 PATIENCE_SECONDS: Final = 0.1
-"""After this time the next mount is visited beside one that is not ready: most have little to do, and do it in turn."""
+"""After this time, the next mount starts concurrently. Most mounts finish sooner, and so run sequentially."""
 
 _log = structlog.get_logger("core")
 
 
 class Periodic:
-    """Visits the mounts whose type declares `periodic`. One that takes long delays no other."""
+    """Runs the `periodic` hook of each mount that declares one. A slow mount does not block the others."""
 
     def __init__(self, mounts: MountTable, route_of: Callable[[Mount], Route]) -> None:
         self._mounts = mounts
         self._route_of = route_of
 
     async def run(self) -> None:
-        """Work until cancelled. The first round waits: a node that has just been unsealed serves before all else."""
+        """Run until canceled. The first round is delayed, so that a newly unsealed node serves requests first."""
         began = time.monotonic()
         while True:
             await asyncio.sleep(max(0.0, began + PERIOD_SECONDS - time.monotonic()))
@@ -39,10 +39,10 @@ class Periodic:
             await self.sweep()
 
     async def sweep(self) -> None:
-        """Visit every mount that is in service once."""
+        """Run the hook of every untainted mount once."""
         async with asyncio.TaskGroup() as visits:
             for path in list(self._mounts.all()):
-                mount = self._mounts.all().get(path)  # as it is now: the visits before may have taken long
+                mount = self._mounts.all().get(path)  # reread, as earlier mounts may have taken long
                 if mount is not None and not mount.tainted:
                     visit = visits.create_task(self._visit(mount), name=f"periodic {path}")
                     await asyncio.wait([visit], timeout=PATIENCE_SECONDS)
@@ -56,5 +56,5 @@ class Periodic:
                 await route.type.periodic(route.engine)
         except TimeoutError:
             _log.warning("periodic work not finished, goes on in the next round", path=mount.path)
-        except Exception as error:  # noqa: BLE001  -- an engine may fail in any way; the other mounts have theirs to do
+        except Exception as error:  # noqa: BLE001  -- one engine's failure must not affect the others
             _log.error("periodic work failed", path=mount.path, error=type(error).__name__)

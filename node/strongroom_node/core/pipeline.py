@@ -1,4 +1,4 @@
-"""The way of every request: the ordered steps, each named, none calling back."""
+"""The request pipeline: an ordered list of named steps, none of which calls an earlier one."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -37,7 +37,7 @@ _HELP, _HEAD, _UPDATE, _ACTIVE = (
     Operation.HEAD,
     Operation.UPDATE,
     Where.ACTIVE,
-)  # through the class they cost five times as much
+)  # looking these up on the enum class costs five times as much
 _NO_FIELDS: dict[str, Field] = {}
 _NO_TYPES: frozenset[str] = frozenset()
 
@@ -45,7 +45,7 @@ _NO_TYPES: frozenset[str] = frozenset()
 class Pipeline:
     """Runs requests: token, policy, quota, audit, route, engine, wrap, audit.
 
-    `require_active` raises NotActive unless it is certain that this node is the active one.
+    `require_active` raises NotActive unless this node is confirmed as the active node.
     """
 
     def __init__(self, parts: Parts, logins: Logins, require_active: Callable[[], Awaitable[None]]) -> None:
@@ -54,9 +54,9 @@ class Pipeline:
         self._require_active = require_active
 
     async def handle(self, request: Request) -> Response | None:  # noqa: C901, PLR0912 -- all steps, in their order
-        """Answer one request. None stands for success without a body.
+        """Handle one request. None means success without a body.
 
-        Raises RequestError, or StorageError from below, for every request that is refused.
+        Raises RequestError for a rejected request, or StorageError from the storage layer.
         """
         parts = self._parts
         if parts.barrier.is_sealed:
@@ -66,7 +66,7 @@ class Pipeline:
         is_uneven = "//" in request.path or request.path.startswith("/")
         route = self._route(request)
         if is_uneven and (request.declaration is None or not request.declaration.verbatim):
-            # Some handlers trim slashes: a denial of `sys/mounts/x` must not be spelled around as `sys/mounts//x`.
+            # Some handlers trim slashes, so `sys/mounts//x` could otherwise bypass a denial of `sys/mounts/x`.
             raise BadRequest("a path has no empty segments")
         if request.operation is _HEAD and not _has_head(request):
             raise UnsupportedOperation(verbs=VERBS)
@@ -89,7 +89,7 @@ class Pipeline:
             response = await self._engine(request, route)
             if response is not None and route is not None and _is_unfinished(request, response):
                 response = await self._finish(request, route, response)
-        except BaseException as error:  # also when it is given up: what it did until then may stand
+        except BaseException as error:  # includes cancellation: earlier effects may persist
             if parts.audit.concerns(request):
                 await parts.audit.response(request, None, error)
             raise
@@ -100,7 +100,7 @@ class Pipeline:
             await parts.audit.response(request, response, None)
         return response
 
-    # --- route: find the declaration, so that later steps know what the path demands -----------------
+    # --- route: find the declaration, so that later steps know what the path requires ----------------
 
     def _route(self, request: Request) -> Route | None:
         route = self._parts.router.find(request.path)
@@ -116,7 +116,7 @@ class Pipeline:
         declaration, request.fields = found
         request.declaration = declaration
         named = route.names.get(id(declaration))
-        if named is not None:  # from here on there is one path for one thing: in records, leases and limits, too
+        if named is not None:  # canonicalize the path for audit records, leases and quotas
             request.fields = named.read(request.fields)
             path = mount.path + named.written(request.fields)
             request.path = path + "/" if request.operation in LISTS and not path.endswith("/") else path
@@ -153,13 +153,13 @@ class Pipeline:
         request.identity_policies = self._parts.identity.policies_for(entry.entity_id)
 
     async def _count_use(self, request: Request) -> None:
-        """Refused requests use up a limited token too; paths that need no policy do not."""
+        """Count a use of a limited-use token, even for a denied request, unless the path needs no policy."""
         needs_policy = request.declaration is None or request.declaration.needs_policy
         if request.auth is not None and needs_policy:
             request.auth = await self._parts.tokens.use(request.auth)
 
     def _create_or_update(self, request: Request, route: Route | None) -> None:
-        """Tell a first write from a later one, where the path can; policies may permit only one of them."""
+        """Turn an update of a missing resource into a create, because policies may allow only one of the two."""
         declaration = request.declaration
         if declaration is None or declaration.exists is None or route is None:
             return
@@ -227,9 +227,9 @@ class Pipeline:
         return warn_of_ignored_fields(request, declaration, response)
 
     def _still(self, request: Request, route: Route | None) -> Route:
-        """The route; for a change as it is now, as what is written for a mount that was another one could be lost.
+        """Return the route, rechecked for a write, because a write to a replaced mount could be lost.
 
-        Raises NotFound if the mount is gone, BadRequest if its paths are others.
+        Raises NotFound if the mount is gone, and BadRequest if its path table has changed.
         """
         if route is None or route.mount.tainted:
             raise no_route(request.path)
@@ -247,7 +247,7 @@ class Pipeline:
     async def _run(self, handler: Handler, route: Route, request: Request) -> Response | None:
         declaration = request.declaration
         if declaration is not None and declaration.where is _ACTIVE:
-            await self._require_active()  # first: what it does may be no write, and then nothing would refuse it
+            await self._require_active()  # the handler may act without a write, which a standby would not reject
         if declaration is None or not declaration.unauthenticated or route.type.alias_of_login is None:
             return await handler(route.engine, request)
         alias = route.type.alias_of_login(request)
@@ -276,14 +276,14 @@ class Pipeline:
         is_bare = response.raw is not None or response.stream is not None
         if (request.wrap_ttl or response.wrap_ttl) and response.wrap_info is None and not is_bare:
             if request.auth is None and response.auth is None:
-                raise PermissionDenied  # else anybody could fill the store with tokens, of any length of life
+                raise PermissionDenied  # otherwise anyone could fill the store with tokens of any TTL
             info = await parts.wrapping.wrap(request, response)
             return Response(wrap_info=info, warnings=response.warnings)
         return response
 
 
 def _limit_headers(response: Response, allowed: tuple[str, ...]) -> None:
-    """Leave those headers of an engine's answer that its mount may send; the age of a file always."""
+    """Remove the response headers that the mount does not allow. Last-Modified and our warning always pass."""
     names = {WARNING_HEADER.lower(), "last-modified", *(name.lower() for name in allowed)}
     headers = response.headers
     if (raw := response.raw) is not None and raw.headers:
@@ -293,7 +293,7 @@ def _limit_headers(response: Response, allowed: tuple[str, ...]) -> None:
 
 
 def _check_list(data: dict[str, Any], limit: int) -> None:
-    """Leave as many names in a list as policies allow, as not every path takes a limit. Raises NotFound if empty."""
+    """Truncate a list to the policy's page limit, as not every path accepts `limit`. Raises NotFound if empty."""
     names = data.get("keys")
     if not names:
         raise NotFound
@@ -305,7 +305,7 @@ def _check_list(data: dict[str, Any], limit: int) -> None:
 
 
 async def _read_body(request: Request) -> None:
-    """Decode the body. It may be large only if the path demands a token and the caller has shown a valid one."""
+    """Decode the body. It may be large only if the path requires a token and the caller presented a valid one."""
     unread, declaration = request.unread, request.declaration
     if unread is not None:
         if declaration is not None and 0 < declaration.body_bytes_max < len(request.body):
@@ -318,14 +318,14 @@ async def _read_body(request: Request) -> None:
 
 
 def _has_head(request: Request) -> bool:
-    """Whether the path takes HEAD. Asked before the token: most have none, and whoever asks is answered the same."""
+    """Return whether the path supports HEAD. Checked before authentication, as the result is the same for everyone."""
     return request.declaration is not None and _HEAD in request.declaration.handlers
 
 
 def _acts(request: Request, route: Route | None) -> bool:
-    """Whether anything may come of a request but its answer: a change, or a secret made elsewhere.
+    """Return whether a request may have side effects: a write, or a secret created in an external system.
 
-    Reads that change something are declared to be the active node's.
+    Reads that change something are declared with `Where.ACTIVE`.
     """
     declaration = request.declaration
     if request.operation in _ANSWERING:
@@ -335,7 +335,7 @@ def _acts(request: Request, route: Route | None) -> bool:
 
 
 def _is_unfinished(request: Request, response: Response) -> bool:
-    """Whether the answer still needs a token, a lease, a wrapping or a look at its headers; most do not."""
+    """Return whether the response still needs a token, a lease check, wrapping or header filtering. Most do not."""
     if response.login is not None or response.secret is not None or response.headers:
         return True
     if response.raw is not None and response.raw.headers:

@@ -12,13 +12,13 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_storage.barrier.barrier import Barrier
 
 _STORAGE = {"cubbyhole": "cubbyhole/", "identity": "identity/"}
-"""Mounts that exist once and whose storage others reach into: a token takes its cubbyhole along."""
+"""Singleton mounts with fixed storage prefixes that other components use: revoking a token deletes its cubbyhole."""
 
 
 class Plugins:
-    """Finds a mount's type and makes its engine.
+    """Resolves a mount's type and creates its engine.
 
-    `provide` adds types that the server makes itself, because they see more of it than engines do.
+    `provide` adds types that the server constructs itself, because they need more access than the SDK offers.
     """
 
     def __init__(self, barrier: Barrier, services: EngineServices) -> None:
@@ -32,11 +32,11 @@ class Plugins:
         }
 
     def provide(self, kind: EngineType) -> None:
-        """Add a type that is made by the server."""
+        """Register a type that the server constructs."""
         self._provided[kind.name, kind.is_auth] = kind
 
     def find(self, name: str, *, is_auth: bool) -> EngineType:
-        """The type of that name. Raises BadRequest in Vault's words."""
+        """Return the type with this name. Raises BadRequest with Vault's message."""
         found = self._provided.get((name, is_auth))
         if found is not None:
             return found
@@ -54,7 +54,7 @@ class Plugins:
         return loaded
 
     def check(self, mount: Mount) -> None:
-        """Raises BadRequest if the type does not exist, may not be mounted, or refuses the mount's options."""
+        """Raise BadRequest if the type does not exist, is not mountable, or rejects the mount's options."""
         kind = self.find(mount.type, is_auth=mount.is_auth)
         if kind.built_in_mount_only and self._services.mounts.get(mount.path) is None:
             raise BadRequest(f'mount type of "{mount.type}" is not mountable')
@@ -62,7 +62,7 @@ class Plugins:
             kind.prepare(mount)
 
     def make(self, mount: Mount) -> tuple[EngineType, Engine]:
-        """The type of a mount and a live engine for it."""
+        """Return a mount's type and a new engine instance for it."""
         kind = self.find(mount.type, is_auth=mount.is_auth)
         view = self._barrier.view(_STORAGE.get(mount.type, mount.storage_prefix))
         context = MountContext(view=view, mount=mount, system=MountSystemView(self._services, mount))

@@ -1,4 +1,4 @@
-"""A node's side of a cluster over a database: who opens the seal takes part, and nobody is invited."""
+"""The `ClusterSide` for PostgreSQL storage. Any node that can unseal is a member; there is no join step."""
 
 import asyncio
 import time
@@ -45,25 +45,25 @@ if TYPE_CHECKING:
 _log = structlog.get_logger("core.ha")
 
 LEADER_SECONDS_MAX: Final = 5.0
-"""How long an unseal waits for somebody to lead: longer than a leader that stands still keeps the lead."""
+"""How long an unseal waits for a leader: longer than a stalled leader retains leadership."""
 
 FOUNDING_SECONDS_MAX: Final = 60.0
-"""How long a node may lead that has no keys yet."""
+"""How long an uninitialized node may hold leadership."""
 
 FORMAT_INTERVAL_SECONDS: Final = 5.0
 
 FORGOTTEN_SECONDS: Final = 3600.0
-"""A node that has been silent for so long is none of the cluster any more; if it comes back, it is one again."""
+"""A node that has been unreachable this long is removed from the roster. It is added again if it returns."""
 
 
 class PostgresqlSide:
-    """Implements `ClusterSide`. What the nodes tell of themselves is stored as with Raft."""
+    """The implementation of `ClusterSide` for PostgreSQL. Node records are stored as they are with Raft."""
 
     joining = None
     is_removed = is_alone = False
 
     def __init__(self, store: PostgresqlStore, core: "Core", lock: ConsulLock | None = None) -> None:
-        """With a `lock` this node tries to lead only while it holds that."""
+        """Create the cluster components. With a `lock`, this node competes for leadership only while it holds it."""
         config, parts = core.config, core.parts
         self.node_id = store.settings.node_id
         self.store, self.log = store, store.log
@@ -95,14 +95,14 @@ class PostgresqlSide:
         self._lock = lock
         if lock is not None:
             keyring = store.barrier.keyring
-            store.log.may_try = lambda: lock.is_held or not keyring.is_initialized  # who founds has no rival
+            store.log.may_try = lambda: lock.is_held or not keyring.is_initialized  # init needs no lock
         store.log.after_apply(self._after_apply)
         store.on_replaced.append(self._replaced)
 
-    # --- life
+    # --- lifecycle
 
     async def found(self) -> None:
-        """Take the lead, so that keys can be written. Raises BadRequest if another node makes them."""
+        """Acquire leadership so that keys can be written. Raises BadRequest if another node is initializing."""
         self._compete()
         await self._until(lambda: self.log.is_active)
         if not self.log.is_active or self.store.barrier.keyring.is_initialized:
@@ -111,24 +111,24 @@ class PostgresqlSide:
         self._founding = asyncio.get_running_loop().call_later(FOUNDING_SECONDS_MAX, self._give_up_founding)
 
     def _give_up_founding(self) -> None:
-        """No keys came of it: who has none may not lead."""
+        """Release leadership if the node is still sealed: a node without keys must not remain leader."""
         if self.store.barrier.is_sealed:
             self._core.afterwards.start("founding", self._stand_down)
 
     def _compete(self) -> None:
-        """Lead from now on, if nobody else does."""
+        """Start competing for leadership."""
         if self._lock is not None:
             self._lock.start()
         self.log.enter()
 
     async def _stand_down(self) -> None:
-        """Neither lead nor hold the lock."""
+        """Release leadership and the lock."""
         await self.log.leave()
         if self._lock is not None:
             await self._lock.stop()
 
     async def enter(self) -> None:
-        """Take part, as the barrier is open now; somebody leads when this returns, if the database answers."""
+        """Enter the cluster after an unseal, and wait for a leader, which exists if the database is reachable."""
         if self._founding is not None:
             self._founding.cancel()
         self._certificate.forget()
@@ -146,31 +146,31 @@ class PostgresqlSide:
             await self.log.next_change(deadline - loop.time())
 
     async def leave(self) -> None:
-        """Take no part any more; the node goes on following the database."""
+        """Stop participating in the cluster. The node continues to follow the database."""
         self.snapshots.stop()
         await self.restorer.stop()
         await self._stand_down()
         await self.store.leave()
 
     def close(self) -> None:
-        """End the threads, once the node has left for good."""
+        """Stop the threads after the node has left for the last time."""
         self.snapshots.close()
         self.auto_snapshots.close()
         self.restorer.close()
 
     async def begin(self) -> None:
-        """Make certificates if there are none, and write down this node."""
+        """Create certificates if there are none, and record this node in the roster."""
         await self.authority.maintain(self._told())
         self._certificate.renew()
         self.roster.begin()
         await self.roster.note(self.node_id, self.authority.told(self._own))
 
     async def hand_over(self) -> bool:
-        """Before this node stops: let another one lead. Whether one does."""
+        """Transfer leadership before this node stops. Return whether another node took over."""
         return await self.log.hand_over()
 
     async def step_down(self) -> None:
-        """Let another node lead. Raises Unavailable if there is none."""
+        """Transfer leadership to another node. Raises Unavailable if there is none."""
         if not await self.log.hand_over():
             raise Unavailable("no other node could take over")
         note_act()
@@ -194,18 +194,18 @@ class PostgresqlSide:
         return Standbys(addresses, required=1)
 
     async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
-        """Hand the next root key to the other nodes; records to write with it."""
+        """Send the next root key to the other nodes, and return the records to commit with it."""
         await self.succession.hand_over(root_key)
         return self.authority.renewed()
 
-    # --- all the time
+    # --- background loops
 
     def loops(self) -> Mapping[str, Loop]:
-        """Keep in touch with the others, look for root keys, and find out whether reads can be answered."""
+        """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
         return {"cluster": self._keep_in_touch, "succession": self.succession.run, "readiness": self._readiness.run}
 
     def duties(self) -> Mapping[str, Loop]:
-        """Forget nodes that are gone, save snapshots at their times, and raise the format after an upgrade."""
+        """Return the loops that prune the roster, take automated snapshots, and raise the format after an upgrade."""
         return {"roster": self._forget, "snapshots": self.auto_snapshots.run, "format": self._raise_format}
 
     async def _raise_format(self) -> None:
@@ -218,7 +218,7 @@ class PostgresqlSide:
             await asyncio.sleep(FORMAT_INTERVAL_SECONDS)
 
     async def _keep_in_touch(self) -> None:
-        """Tell the active node of this one, and keep the certificate one of now."""
+        """Send periodic echoes to the active node, and keep this node's certificate current."""
         while True:
             try:
                 self._certificate.renew()
@@ -247,7 +247,7 @@ class PostgresqlSide:
         return list(self.roster.all().values())
 
     def _list_addresses(self) -> dict[str, str]:
-        """Return each node's cluster address; the active node leaves out those that are silent."""
+        """Return each node's cluster address. The active node omits nodes without a recent echo."""
         told = self.roster.all()
         if self.log.is_active:
             told = {node: record for node, record in told.items() if node == self.node_id or self._is_near(node)}
@@ -258,20 +258,20 @@ class PostgresqlSide:
         return silence is not None and silence < 10 * ECHO_SECONDS
 
     def _after_apply(self, _index: int) -> None:
-        """What was applied may be new keys, or the first ones."""
+        """React to applied entries, which may contain new keys or the initialization."""
         barrier = self.store.barrier
         self.succession.refresh()
         if not self._certificate.is_made and not barrier.is_sealed:
-            with suppress(OSError):  # it is tried again, and then logged
-                self._certificate.renew()  # the first authority may have come
+            with suppress(OSError):  # the echo loop retries, and logs the error
+                self._certificate.renew()  # the first CA may have arrived
         is_initialized = barrier.keyring.is_initialized
         is_founded = is_initialized and not self._was_initialized and not self.log.is_active
         if is_founded and self._core.keeper.has_recovery_keys and barrier.is_sealed:
-            self._core.locked_out()  # the seal opens by itself what another node has founded
+            self._core.locked_out()  # auto-unseal after another node has initialized the cluster
         self._was_initialized = is_initialized
 
     def _replaced(self) -> None:
-        """Another state took the place of this node's: a restored snapshot, or a newer one of the database."""
+        """Handle a replacement of the full state, by a restored snapshot or by newer state from the database."""
         self._certificate.forget()
         self.succession.replaced()
         self._core.replaced()
@@ -284,7 +284,7 @@ class PostgresqlSide:
     # --- other nodes
 
     async def heard(self, node_id: str, payload: bytes) -> None:
-        """Another node tells of itself; on the active node. While a snapshot is restored that would be forgotten."""
+        """Record another node's echo on the active node, except during a restore, which would discard it."""
         if self.is_frozen:
             return
         told, known = decode_echo(payload), self.roster.find(node_id).cluster_address
@@ -295,29 +295,29 @@ class PostgresqlSide:
         await self.roster.note(node_id, told)
 
     async def answer(self, request: Forwarded) -> Answer:
-        """What any node is told, whichever leads. Raises ForwardRefused."""
+        """Handle a peer request that any node serves, whether active or not. Raises ForwardRefused."""
         if request.header.get(KIND) == ADDRESS[KIND]:
             return Answer({}, self._own.cluster_address.encode())
         return await self.succession.answer(request)
 
-    # --- what is told
+    # --- status
 
     @property
     def are_reads_failing(self) -> bool:
-        """True if this node cannot find out whether its state is fresh."""
+        """Return whether this node is unable to confirm that its state is current."""
         return self._readiness.is_failing
 
     def active_address(self) -> str:
-        """The API address of the active node, empty if it is not known, or if nobody is heard any more."""
+        """Return the active node's API address, or "" if it is unknown or this node is cut off."""
         return self.roster.find(self.log.leader).api_address if self.log.leader and not self.are_reads_failing else ""
 
     def leader(self, active_since: str) -> dict[str, Any]:
-        """Who is active, as `sys/leader` tells it."""
+        """Return the body of `sys/leader`."""
         record = self.roster.find(self.log.leader) if self.log.leader else NodeRecord()
         return shown_leader(record, active_since, is_self=self.log.is_active)
 
     def nodes(self) -> list[dict[str, Any]]:
-        """Every node as `sys/ha-status` tells it; only the active node knows when it heard last of whom."""
+        """Return all nodes for `sys/ha-status`. Only the active node knows the time of each node's last echo."""
         told = []
         for node_id, record in sorted(self.roster.all().items()):
             silence = None if node_id == self.node_id else self.roster.silence_seconds(node_id)
@@ -326,11 +326,11 @@ class PostgresqlSide:
         return told
 
     def when_changed(self, listener: Callable[[], None]) -> None:
-        """Call `listener` whenever the whole state may have changed."""
+        """Call `listener` whenever the full state may have been replaced."""
         self.store.on_replaced.append(listener)
 
     def watch(self, metrics: Metrics) -> None:
-        """Show the numbers of the cluster, under the names that they have with Raft."""
+        """Register the cluster's metrics, under the same names as with Raft."""
         metrics.watched += [
             ("raft.commitTime", WatchedSummary(self.log.append_seconds, 1000.0)),
             ("raft.apply.writes", WatchedSummary(self.store.group.batches)),

@@ -1,4 +1,4 @@
-"""A node's side of a cluster over Raft."""
+"""The `ClusterSide` for Raft storage."""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class RaftSide(Cluster):
-    """A cluster as the life of a node uses it; implements `ClusterSide`."""
+    """A Raft cluster as used by the node's lifecycle; implements `ClusterSide`."""
 
     def __init__(self, store: RaftStore, core: "Core") -> None:
         config, parts = core.config, core.parts
@@ -50,20 +50,20 @@ class RaftSide(Cluster):
 
     @property
     def is_alone(self) -> bool:
-        """True if this node is the only member.
+        """Return whether this node is the only member.
 
-        Another one must first be let in as a learner, and get its vote later. Each is a change that is applied here
-        before the next can begin.
+        Another node must first be added as a learner and later be promoted to voter. Each membership change is applied
+        here before the next can start.
         """
         return set(self.log.members.addresses) == {self.node_id}
 
     @property
     def are_reads_failing(self) -> bool:
-        """True if this node cannot find out whether its state is fresh."""
+        """Return whether this node is unable to confirm that its state is current."""
         return self._readiness.is_failing
 
     def active_address(self) -> str:
-        """The API address of the active node, empty if it is not known, or if nobody is heard any more."""
+        """Return the active node's API address, or "" if it is unknown or this node is cut off."""
         return "" if self.are_reads_failing else super().active_address()
 
     def list_standbys(self) -> Standbys:
@@ -74,11 +74,11 @@ class RaftSide(Cluster):
         return Standbys(addresses, len(members.voters) // 2 + 1, unhealthy)
 
     def loops(self) -> Mapping[str, Loop]:
-        """Keep in touch with the others, and find out whether reads can be answered."""
+        """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
         return {"cluster": self.look_after, "readiness": self._readiness.run}
 
     def duties(self) -> Mapping[str, Loop]:
-        """Look after the members, and save snapshots at their times."""
+        """Return the loops that run autopilot and take automated snapshots."""
         return {"autopilot": self.autopilot.run, "snapshots": self.auto_snapshots.run}
 
     def list_peers(self) -> Mapping[str, Peer]:
@@ -90,18 +90,18 @@ class RaftSide(Cluster):
         }
 
     async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
-        """Hand the next root key to the other members; records to write with it.
+        """Send the next root key to the other members, and return the records to commit with it.
 
-        Raises Unavailable if too few members can be reached, and then nothing is replaced.
+        Raises Unavailable if too few members are reachable; the root key is then not replaced.
         """
         await self.succession.hand_over(root_key)
         return self.authority.renewed()
 
     def when_changed(self, listener: Callable[[], None]) -> None:
-        """Call `listener` whenever members or the whole state may have changed."""
+        """Call `listener` whenever the membership may have changed or the full state may have been replaced."""
         self.log.after_apply(lambda _index: listener())
         self.store.on_replaced.append(listener)
 
     def watch(self, metrics: Metrics) -> None:
-        """Show what consensus, journal, connections and forwarding count."""
+        """Register the metrics of consensus, the journal, peer connections and forwarding."""
         watch_consensus(self, lambda: self._core.is_active, metrics)

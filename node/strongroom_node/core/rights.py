@@ -1,4 +1,4 @@
-"""Finds the compiled policies of a caller."""
+"""Resolves the ACL of a caller."""
 
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.acl import ACL
@@ -14,16 +14,16 @@ class Rights:
         self._identity = identity
 
     def of(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, at_once: bool = True) -> ACL:
-        """The compiled rules. Raises PolicyUnread if compiling takes long, unless `at_once`.
+        """Return the caller's ACL. Unless `at_once` is set, raise PolicyUnread if compiling would be slow.
 
-        That is for requests whose path policies were asked for: what they need is compiled.
+        Use `at_once` for requests that have passed the policy check, whose policies are already compiled.
         """
         names = entry.policies if not identity_policies else (*entry.policies, *identity_policies)
         context = self._identity.template_context(entry.entity_id) if entry.entity_id else None
         return self._policies.compiled(names, context, at_once=at_once)
 
     async def read(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> ACL:
-        """The same for everybody else. Where compiling takes long, other requests have their turn meanwhile."""
+        """Return the ACL of any caller, yielding to other requests while a slow compilation runs."""
         try:
             return self.of(entry, identity_policies, at_once=False)
         except PolicyUnread:

@@ -1,4 +1,4 @@
-"""Finds the engine that a path belongs to."""
+"""Routes a path to its mount and engine."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -35,7 +35,7 @@ class Route:
     engine: Engine
     table: PathTable
     names: Mapping[int, Named] = field(default_factory=dict)
-    """Of the table's paths those with a name that may be spelled in several ways, by their `id`."""
+    """The table's paths that contain a name with several spellings, keyed by `id(path)`."""
 
     def match(self, relative: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
         """Find the declaration of a path below the mount, and the fields that the path captures."""
@@ -44,7 +44,7 @@ class Route:
         return self.table.match(relative, operation)
 
     def one(self, path: str) -> str:
-        """The path that requests for this one have once they are routed."""
+        """Return the canonical path that a request for this path has after routing."""
         found = self.match(path[len(self.mount.path) :], Operation.HELP)
         named = None if found is None else self.names.get(id(found[0]))
         if found is None or named is None:
@@ -52,36 +52,36 @@ class Route:
         return self.mount.path + named.written(named.read(found[1]))
 
     def spelling(self, path: Path) -> Spelling | None:
-        """Where whole paths that mean `path` have a name that may be spelled in several ways; None if none has."""
+        """Return where full paths that match `path` contain a name with several spellings, or None."""
         named = self.names.get(id(path))
         return None if named is None or self.engine.tells_case else named.spelling.below(self.mount.path)
 
     def secret_type(self, kind: str) -> SecretType | None:
-        """The declared kind of leased secret."""
+        """Return the declared secret type with this name, or None."""
         return next((secret for secret in self.type.secrets if secret.name == kind), None)
 
 
 class Router:
     """Routes by mount path. Mounts never nest, so the first prefix that is a mount is the only one.
 
-    Engines are made when their mount is first used and made anew when its entry changes; they keep no state that
-    matters. The one before is closed then.
+    An engine is created when its mount is first used. When the mount's entry changes, the engine is closed and
+    recreated, which is safe because engines keep no essential state in memory.
     """
 
     def __init__(self, mounts: MountTable, make: MakeEngine) -> None:
-        """Routes are built when first asked for."""
+        """Create the router. Routes are built on first use."""
         self._mounts = mounts
         self._make = make
         self._known: dict[str, Mount] | None = None
         self._longest = 0
-        """Characters of the longest mount path: none of a longer path need be looked for."""
+        """The length of the longest mount path, which bounds the prefix search."""
         self._routes: dict[str, Route] = {}
         self._tables: dict[int, tuple[PathTable, Mapping[int, Named]]] = {}
         self._closing = Running()
         self._is_closed = False
 
     def find(self, path: str) -> Route | None:
-        """The route whose mount path is a prefix of `path`; `path` may be the mount's without its slash."""
+        """Return the route whose mount path is a prefix of `path`, or equals it without the trailing slash."""
         mounts = self._mounts.all()
         if mounts is not self._known:
             self._follow(mounts)
@@ -98,13 +98,13 @@ class Router:
         return self._open(mounts[whole]) if whole in mounts else None
 
     def spelling(self, path: str) -> Spelling | None:
-        """The same for a path that nobody asks for now."""
+        """Return `Route.spelling` for a full path, outside of a request."""
         route = self.find(path)
         found = None if route is None else route.match(path[len(route.mount.path) :], Operation.HELP)
         return None if route is None or found is None else route.spelling(found[0])
 
     def where(self, request: Request) -> Where:
-        """Which node answers a request, as far as this one knows."""
+        """Return which node should handle a request, based on this node's state."""
         route = self.find(request.path)
         match = None if route is None else route.match(request.path[len(route.mount.path) :], request.operation)
         if route is None or match is None:
@@ -116,24 +116,24 @@ class Router:
         try:
             will_write = path.writes(route.engine, names if named is None else named.read(names))
         except StorageError:
-            return path.where  # whoever answers finds the same, and says so to those who may know
+            return path.where  # the handler will hit the same error, after authorization
         return Where.USUAL if will_write else path.where
 
     def answers_again(self, request: Request) -> bool:
-        """Whether a change can be answered from what it has written, and made anew if it has written nothing."""
+        """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""
         route = self.find(request.path)
         match = None if route is None else route.match(request.path[len(route.mount.path) :], request.operation)
         return match is not None and match[0].again is not None
 
     def limits(self, path: str) -> Limits:
-        """How long leases of the mount that serves a path last; the server's own limits where there is none."""
+        """Return the lease limits of the mount that serves a path, or the server's limits if there is none."""
         route = self.find(path)
         return self._mounts.limits_usual if route is None else self._mounts.limits(route.mount)
 
     def of(self, mount: Mount) -> Route:
-        """The route of a mount, with its entry as it is now; also of a tainted one, whose leases must still be revoked.
+        """Return a mount's current route, even if the mount is tainted, because its leases must still be revoked.
 
-        Raises NotFound if the mount is gone: a route that was made for it now would answer requests again.
+        Raises NotFound if the mount is gone: a route created for it now would serve requests again.
         """
         route = self.find(mount.path)
         if route is None or route.mount.accessor != mount.accessor:
@@ -141,7 +141,7 @@ class Router:
         return route
 
     def all(self) -> Iterator[Route]:
-        """The routes of all mounts but those whose plugin has gone: these are no reason to show no other."""
+        """Yield the routes of all mounts, skipping those whose plugin is missing so that the rest are listed."""
         for mount in tuple(self._mounts.all().values()):
             try:
                 route = self.of(mount)
@@ -150,23 +150,23 @@ class Router:
             yield route
 
     def refresh(self) -> None:
-        """Close the engines of mounts that have changed or are gone. The next request would do it, too."""
+        """Close the engines of changed or deleted mounts now, instead of at the next request."""
         self._follow(self._mounts.all())
 
     def forget(self) -> None:
-        """Close every engine; it is made anew when it is next used."""
+        """Close every engine. Each is recreated on its next use."""
         routes, self._routes = self._routes, {}
         for route in routes.values():
             close(route.engine, route.mount.path, self._closing)
 
     async def close(self) -> None:
-        """Close every engine, and make none until `reopen`: whoever asks meanwhile hears that the node is sealed."""
+        """Close every engine and create none until `reopen`. In the meantime, routing raises Sealed."""
         self._is_closed = True
         self.forget()
         await self._closing.join()
 
     def reopen(self) -> None:
-        """Make engines again."""
+        """Allow engines to be created again."""
         self._is_closed = False
 
     def _follow(self, mounts: dict[str, Mount]) -> None:

@@ -1,4 +1,4 @@
-"""Small settings of the cluster: one map a name under `core/config/`, kept until their generation changes."""
+"""Small cluster-wide settings: named maps under `core/config/`, cached until their generation changes."""
 
 from typing import Any
 
@@ -7,17 +7,17 @@ from strongroom_storage.codec import pack, unpack
 
 
 class Settings:
-    """CORS, UI headers, audited headers and the like."""
+    """Settings such as CORS, UI headers and audited headers."""
 
     def __init__(self, barrier: Barrier) -> None:
-        """Nothing is read before it is asked for."""
+        """Create the store, which loads on first use."""
         self._barrier = barrier
         self._view = barrier.view("core/config/")
         self._generation = -1
         self._known: dict[str, dict[str, Any]] = {}
 
     def read(self, name: str) -> dict[str, Any]:
-        """The named map; empty if it was never written. Not to be changed by the caller."""
+        """Return the named map, which is empty if it was never written. The caller must not modify it."""
         generation = self._barrier.generation("config")
         if generation != self._generation:
             self._known, self._generation = {}, generation
@@ -28,7 +28,7 @@ class Settings:
         return found
 
     def cluster_id(self) -> str:
-        """The cluster's id, empty before it has one. Raises BarrierSealed."""
+        """Return the cluster ID, or "" before there is one. Raises BarrierSealed."""
         return str(self.read("cluster").get("id", ""))
 
     async def write(self, name: str, value: dict[str, Any]) -> None:
@@ -38,7 +38,7 @@ class Settings:
         await tx.commit()
 
     async def set(self, name: str, key: str, value: Any) -> None:
-        """Set one member of the named map, whose name may be there in another case; None takes it away."""
+        """Set one key of the named map, matching existing keys case-insensitively. None deletes the key."""
         with self._view.transaction() as tx:
             stored = tx.get(name)
             before: dict[str, Any] = {} if stored is None else dict(unpack(stored))

@@ -1,4 +1,4 @@
-"""This node's description of itself, as health checks and status answers give it."""
+"""This node's status, as reported by the health and status endpoints."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from strongroom_node.ha.snapshots import Origin
 
 
 def facts(parts: Parts, *, is_removed: bool = False) -> NodeFacts:
-    """Version, storage and cluster; the cluster's name only while it can be read."""
+    """Return the version, storage type and cluster identity. The identity is empty while the node is sealed."""
     cluster = {} if parts.barrier.is_sealed else parts.settings.read("cluster")
     return NodeFacts(
         version=PRODUCT_VERSION,
@@ -23,7 +23,7 @@ def facts(parts: Parts, *, is_removed: bool = False) -> NodeFacts:
 
 
 def origin(parts: Parts, keeper: Keeper) -> Origin:
-    """The origin of a snapshot that is made here."""
+    """Return the origin metadata for a snapshot taken on this node."""
     known, seal = facts(parts), keeper.seal_status()
     shares = {"type": seal["type"], "shares": seal["n"], "threshold": seal["t"]}
     return Origin(PRODUCT_VERSION, known.cluster_id, known.cluster_name, shares)
@@ -32,7 +32,7 @@ def origin(parts: Parts, keeper: Keeper) -> Origin:
 def health(
     parts: Parts, auditing: Auditing, *, is_initialized: bool, is_active: bool, are_reads_failing: bool
 ) -> dict[str, Any]:
-    """The body of `sys/health`."""
+    """Return the body of `sys/health`."""
     known = facts(parts)
     is_sealed = parts.barrier.is_sealed
     replication = "unknown" if is_sealed else "disabled"

@@ -1,4 +1,4 @@
-"""The window that one mount's engine has on the node."""
+"""The system view through which one mount's engine accesses the node."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -52,31 +52,31 @@ class MountSystemView:
         self.now = services.now
 
     def default_lease_ttl(self) -> float:
-        """Seconds a lease lasts when nobody says."""
+        """Return the mount's default lease TTL in seconds."""
         return self._services.mounts.limits(self._mount).default
 
     def max_lease_ttl(self) -> float:
-        """Seconds a lease may last."""
+        """Return the mount's maximum lease TTL in seconds."""
         return self._services.mounts.limits(self._mount).max
 
     def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
-        """Run `work` in a thread. Logins have threads of their own, so that a storm of them holds up no engine."""
+        """Run `work` in a thread. Logins have their own pool, so that a login storm delays no secrets engine."""
         return (self._services.login_work if self._mount.is_auth else self._services.engine_work).run(work, *args)
 
     def run_long(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
-        """Run `work` in a thread for long work, so that nothing short waits behind it."""
+        """Run `work` in the pool for long work, so that it does not delay short work."""
         return self._services.long_work.run(work, *args)
 
     def generate_password(self, policy: str) -> str:
-        """A password by the named password policy."""
+        """Generate a password from the named password policy."""
         return self._services.policies.generate_password(policy)
 
     def entity_info(self, entity_id: str) -> dict[str, Any] | None:
-        """Name, metadata and aliases of an entity."""
+        """Return the name, metadata and aliases of an entity."""
         return self._services.identity.entity_info(entity_id)
 
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
-        """A text with its identity templates filled in."""
+        """Fill in the identity templates of a string."""
         return fill_text(text, self._services.identity.template_context(entity_id) if entity_id else None, refused)
 
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
@@ -99,38 +99,38 @@ class MountSystemView:
         wait_seconds: float = 0.0,
         again_seconds: float = 0.0,
     ) -> Intent:
-        """The lease of a secret that is about to be made."""
+        """Prepare the lease of a secret that is about to be created."""
         mounts, mount = self._services.mounts, self._mount
         require_live = partial(mounts.require_live, mount, request.path)
         making = Making(wait_seconds, again_seconds)
         return self._services.intents.intend(request, secret, mounts.limits(mount), require_live, making, system)
 
     def has_lease(self, lease_id: str) -> bool:
-        """Whether there is such a lease."""
+        """Return whether a lease with this ID exists or is being created."""
         return self._services.intents.is_stored(lease_id)
 
     def connection(self, system: str = "") -> Connection:
-        """What this node knows of a system outside."""
+        """Return the health tracker of an external system."""
         return self._services.connections.of(self._mount, system)
 
     async def require_active(self) -> None:
-        """Raise NotActive unless it is certain that this node is the active one."""
+        """Raise NotActive unless this node is confirmed as the active node."""
         await self._services.intents.require_active()
 
     async def retry_removals(self, system: str = "") -> None:
-        """Try a system and its irrevocable leases again."""
+        """Retry a system and its irrevocable leases immediately."""
         self._services.connections.of(self._mount, system).retry()
         await self._services.intents.retry(self._mount.accessor, system)
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
-        """Have a task done at a time."""
+        """Schedule a task, or cancel it if `at` is 0."""
         key = task_key(self._mount.accessor, kind, name)
         self._services.tasks.put(tx, key, Task(at=at, system=system) if at else None)
 
     def task(self, kind: str, name: str) -> Task | None:
-        """A task as it stands."""
+        """Return the current state of a task, or None."""
         return self._services.tasks.get(task_key(self._mount.accessor, kind, name))
 
     def api_address(self) -> str:
-        """The URL at which clients reach this node."""
+        """Return the URL at which clients reach this node."""
         return self._services.api_address

@@ -1,4 +1,4 @@
-"""The parts of the node that `auth/token/` needs beside its tokens."""
+"""The node services that `auth/token/` needs in addition to the token store."""
 
 from dataclasses import replace
 
@@ -38,31 +38,31 @@ class Support:
         self._expiration = expiration
 
     def is_sudo(self, request: Request) -> bool:
-        """True if the asking token has sudo, or is root, on the request's path."""
+        """Return whether the caller's token is root or has sudo on the request's path."""
         if request.auth is None:
             return False
         acl = self._rights.of(request.auth, request.identity_policies)
         return acl.check(Operation.UPDATE, request.path).sudo
 
     def policy_exists(self, name: str) -> bool:
-        """True if there is a policy of that name."""
+        """Return whether a policy with this name exists."""
         return self._policies.exists(name)
 
     def identity_policies(self, entity_id: str) -> tuple[str, ...]:
-        """Policies of an entity and its groups."""
+        """Return the policies of an entity and its groups."""
         return self._identity.policies_for(entity_id) if entity_id else ()
 
     async def entity_for_alias(self, alias: str) -> str:
-        """The entity of an alias on the token mount, made if it is absent."""
+        """Return the entity ID for an alias on the token mount, creating the entity if needed."""
         mount = self._mounts.all()["auth/token/"]
         return await self._identity.ensure_login(mount, alias, {}, is_typed=True)
 
     def limits(self, path: str) -> Limits:
-        """Lease durations of the mount that serves a path."""
+        """Return the lease limits of the mount that serves a path."""
         return self._router.limits(path)
 
     async def renew_login(self, entry: TokenEntry, request: Request) -> TokenParams | None:
-        """Let the auth method that gave a token agree to its renewal, or refuse by raising."""
+        """Let the auth method that issued a token approve its renewal, or reject it by raising."""
         route = self._router.find(entry.path)
         if route is None or route.type.renew_login is None:
             return None
@@ -85,10 +85,10 @@ class Support:
         return login.token
 
     def start_tidy(self, what: str) -> bool:
-        """Begin a clean-up of tokens or leases. False if one runs already."""
+        """Start a tidy operation for tokens or leases. Return False if one is already running."""
         return self._expiration.start_tidy(what)
 
 
 def token_type(tokens: TokenStore, support: Support) -> EngineType:
-    """The declaration of `auth/token/` over one store of tokens."""
+    """Return the engine type of `auth/token/`, bound to a token store."""
     return replace(ENGINE, make=lambda context: TokenEngine(context, tokens, support))

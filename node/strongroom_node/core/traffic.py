@@ -21,10 +21,10 @@ _log = structlog.get_logger("http")
 
 
 class Traffic:
-    """Answers the requests of clients and of other nodes.
+    """The entry point for requests from clients and from other nodes.
 
-    `run` is the pipeline. `gateway` finds the node that answers; None for a node without others. `elsewhere` gives the
-    requests that other processes of this node are answering.
+    `run` is the pipeline. `gateway` selects the node that handles a request, and is None for a standalone node.
+    `elsewhere` returns the in-flight requests of this node's other processes.
     """
 
     def __init__(
@@ -43,19 +43,19 @@ class Traffic:
         self._in_flight: dict[str, tuple[float, Request]] = {}
 
     async def handle(self, request: Request) -> Response | None:
-        """Answer a client's request: through the pipeline here, or by the active node."""
+        """Handle a client's request, either in the local pipeline or by forwarding it to the active node."""
         if self._gateway is None or self._parts.barrier.is_sealed:
             return await self._counted(request, self._alone)
         return await self._counted(request, self._gateway.handle)
 
     async def handle_forwarded(self, request: Request) -> Response | None:
-        """Answer what another node sent here. Raises ForwardRefused if this node is not active and did nothing."""
+        """Handle a forwarded request. Raises ForwardRefused, without any effect, if this node is not active."""
         if self._gateway is None:
             raise ForwardRefused("this node has no cluster")
         return await self._counted(request, self._gateway.handle_forwarded)
 
     def in_flight(self) -> dict[str, Any]:
-        """The requests under way, by id."""
+        """Return the in-flight requests by ID."""
         return {
             request_id: {
                 "start_time": format_micros(micros(started)),
@@ -68,7 +68,7 @@ class Traffic:
         } | self._elsewhere()
 
     async def _alone(self, request: Request) -> Response | None:
-        """Answer where no other node could."""
+        """Handle a request on this node, without the gateway."""
         changes = Changes(self._log.era)
         before = CURRENT.set(changes)
         try:

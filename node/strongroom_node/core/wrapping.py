@@ -1,8 +1,8 @@
-"""Response wrapping: an answer is kept for one use of a token that stands in for it.
+"""Response wrapping: a response is stored and replaced by a single-use token.
 
-In the wrapping token's cubbyhole lie `response`, which has the encoded envelope of the answer, and `wrapinfo`, what a
-lookup may know of it. The token has the one policy `response-wrapping` and one use; both go with it. Old clients read
-`cubbyhole/response` with the wrapping token instead of unwrapping; that works too.
+The wrapping token's cubbyhole holds `response`, the encoded envelope, and `wrapinfo`, the metadata that a lookup
+returns. Both are deleted with the token, which has one use and only the policy `response-wrapping`. Older clients read
+`cubbyhole/response` with the wrapping token instead of unwrapping, which also works.
 """
 
 import base64
@@ -49,7 +49,7 @@ _NOT_BEFORE_SECONDS: Final = 5
 
 
 class WrapRecord(msgspec.Struct, frozen=True):
-    """What a lookup answers, and what a rewrapping needs. Unix seconds and seconds."""
+    """The metadata that a lookup returns and a rewrap needs. The time is in Unix seconds, the TTL in seconds."""
 
     creation_time: float
     creation_ttl: float
@@ -68,14 +68,14 @@ _KEPT = msgspec.json.Decoder(_Kept)
 
 
 def decode_record(packed: bytes) -> WrapRecord:
-    """From the stored form."""
+    """Decode a stored `WrapRecord`."""
     return _RECORD.decode(packed)
 
 
 class Wrapping:
-    """Wraps and unwraps. `api_address` tells where this cluster is reached, for tokens in JWT form; may be empty.
+    """Wraps and unwraps responses. `api_address` returns the address for tokens in JWT format, and may return "".
 
-    `PATHS` are those that `precheck` is for: there a dead wrapping token is told as one, whoever asks.
+    `precheck` applies to `PATHS`, where any caller gets a specific error for an invalid wrapping token.
     """
 
     PATHS: Final = frozenset({"sys/wrapping/lookup", "sys/wrapping/unwrap", "sys/wrapping/rewrap"})
@@ -90,15 +90,15 @@ class Wrapping:
         self._core = barrier.view("core/")
 
     def renewed(self) -> dict[str, None]:
-        """What is deleted together with an old root key: the next token in JWT form makes another key to be signed."""
+        """Return the records to delete with an old root key. The next JWT then generates a new signing key."""
         return {self._core.prefix + _KEY: None}
 
     # --- before a request is authenticated
 
     def precheck(self, request: Request) -> None:
-        """Raise BadRequest unless the request to one of `PATHS` is about a living wrapping token.
+        """Raise BadRequest unless a request to one of `PATHS` refers to a valid wrapping token.
 
-        The token is the body's, else the request's own. One in JWT form is put in its plain form in either place.
+        The token comes from the body, or else is the request's own. A JWT is replaced in place by the token inside it.
         """
         if "token" in request.data:
             token = request.data["token"]
@@ -120,7 +120,7 @@ class Wrapping:
     # --- wrapping
 
     async def wrap(self, request: Request, response: Response) -> WrapInfo:
-        """Keep an answer and give a token for it. `request.wrap_ttl`, else the response's, is how long.
+        """Store a response and return its wrapping token. The TTL is `request.wrap_ttl`, or else the response's.
 
         May add a warning to the response, for the caller of the wrapped request.
         """
@@ -160,10 +160,10 @@ class Wrapping:
     # --- unwrapping
 
     async def unwrap(self, request: Request, token: str) -> bytes:
-        """The encoded envelope that was wrapped; empty if there was nothing in it.
+        """Return the encoded envelope that was wrapped; empty if it had no content.
 
-        With `token` empty or the request's own, that token was used up by coming here. Another token's is taken in
-        one transaction with the answer, so that of two who try exactly one gets it. Raises BadRequest.
+        If `token` is empty or the request's own, the request has already consumed it. Any other token is deleted in the
+        transaction that reads the response, so exactly one of two concurrent callers succeeds. Raises BadRequest.
         """
         own = self._own(request, token)
         if own is not None:
@@ -177,7 +177,7 @@ class Wrapping:
         return body
 
     async def rewrap(self, token: str) -> Response:
-        """A new token for what is wrapped, with the length and path of the old one, which ends. Raises BadRequest."""
+        """Replace a wrapping token with a new one that has the same TTL and creation path. Raises BadRequest."""
         with self._tokens.view.transaction() as tx:
             record, body = self._take(tx, token)
             renewed = msgspec.structs.replace(record, creation_time=self._now())
@@ -186,7 +186,7 @@ class Wrapping:
         return Response(wrap_info=_info(new, entry, renewed))
 
     def lookup(self, token: str) -> WrapRecord:
-        """When, where and for how long something was wrapped. Uses nothing up. Raises BadRequest."""
+        """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest."""
         entry = self._wrapping_entry(self._plain(token))
         if entry is None:
             raise BadRequest(INVALID)
@@ -196,7 +196,7 @@ class Wrapping:
         return record
 
     def _own(self, request: Request, token: str) -> TokenEntry | None:
-        """The request's own entry if it is the wrapping token that is meant."""
+        """Return the request's own token entry if that is the wrapping token to unwrap."""
         auth = request.auth
         if auth is None or auth.policies != (WRAPPING,) or auth.num_uses != LAST_USE:
             return None
@@ -204,7 +204,7 @@ class Wrapping:
         return auth if is_same else None
 
     def _take(self, tx: Transaction, token: str) -> tuple[WrapRecord, bytes]:
-        """Read what a token stands for and end the token."""
+        """Read the wrapped response and delete its token."""
         entry = self._wrapping_entry(self._plain(token))
         if entry is None or not self._tokens.is_usable(tx, entry.key):
             raise BadRequest(INVALID)
@@ -215,15 +215,15 @@ class Wrapping:
         self._tokens.remove_in(tx, entry.key)
         return decode_record(record), _KEPT.decode(kept).response.encode()
 
-    # --- JWT form
+    # --- JWT format
 
     async def public_key(self) -> tuple[int, int]:
-        """Coordinates of the key that signs wrapping tokens in JWT form, on curve P-521."""
+        """Return the P-521 coordinates of the public key for wrapping tokens in JWT format."""
         numbers = (await self._signing_key()).public_key().public_numbers()
         return numbers.x, numbers.y
 
     async def _signing_key(self) -> ec.EllipticCurvePrivateKey:
-        """The cluster's key, made when it is first asked for."""
+        """Return the cluster's JWT signing key, generating it on first use."""
         known = self._core.get_checked(_KEY, decode_key)
         if known is not None:
             return known
@@ -253,7 +253,7 @@ class Wrapping:
         return f"{message}.{_unpadded(r.to_bytes(size, 'big') + s.to_bytes(size, 'big'))}"
 
     def _plain(self, token: str) -> str:
-        """The token inside a JWT that this cluster signed; anything else as it is."""
+        """Return the token inside a JWT that this cluster signed, and any other input unchanged."""
         if token.count(".") != 2 or len(token) > _JWT_CHARACTERS_MAX:
             return token
         key = self._core.get_checked(_KEY, decode_key)
@@ -263,7 +263,7 @@ class Wrapping:
         head, _, body = message.partition(".")
         try:
             raw = _padded(signature)
-            # Nothing of it is decoded before the signature is known to be ours.
+            # The claims are decoded only after the signature is verified.
             if len(raw) != 2 * _COORDINATE_BYTES or head != _JWT_HEAD:
                 return token
             r, s = int.from_bytes(raw[:_COORDINATE_BYTES], "big"), int.from_bytes(raw[_COORDINATE_BYTES:], "big")
@@ -275,7 +275,7 @@ class Wrapping:
 
 
 def decode_key(packed: bytes) -> ec.EllipticCurvePrivateKey:
-    """The signing key from its stored form, PKCS #8."""
+    """Decode the signing key from its stored PKCS #8 form."""
     key = load_der_private_key(packed, None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise TypeError("the wrapping key is of another kind")
