@@ -1,4 +1,4 @@
-"""The term and the vote of this node: what it must never forget, or it votes twice in one term."""
+"""The persistent term and vote (`currentTerm`, `votedFor`). A node that loses them can vote twice in one term."""
 
 import os
 import stat
@@ -12,31 +12,31 @@ from strongroom_storage.errors import StorageError
 from strongroom_storage.files import is_full, sync_folder, write_whole
 
 BALLOT_FILE: Final = "ballot"
-"""Its name in a node's folder; there as soon as the node has heard of an election."""
+"""File name in the node's directory. The file exists once the node has seen an election."""
 
 _FORMAT: Final = 1
 _CRC_BYTES: Final = 4
 
-# Kept for the next ballot: more than one takes, and what file systems give at least.
+# Space reserved for the next ballot: more than a ballot needs, and the smallest block that file systems allocate.
 _RESERVE_BYTES: Final = 4096
 
 
 class Ballot(Protocol):
-    """Keeps (term, vote); `save` returns when they are durable."""
+    """Storage for (term, vote). `save` returns once both are durable."""
 
     def load(self) -> tuple[int, str | None]:
-        """What was saved last, (0, None) if nothing was."""
+        """Return the last saved term and vote, or (0, None) if none was saved."""
         ...
 
     def save(self, term: int, vote: str | None) -> None:
-        """Make both durable. Raises JournalFull if there is no space; what was saved last then still counts."""
+        """Persist the term and vote. Raises JournalFull if the disk is full; the previous ballot then stays valid."""
         ...
 
 
 class FileBallot:
-    """A ballot in a small file: CRC-32 (4) | msgpack `[format, term, vote]`, replaced whole, file and folder synced.
+    """A ballot file: CRC-32 (4) | msgpack `[format, term, vote]`, replaced atomically and synced with its directory.
 
-    The space for the next one is taken in advance: on a full disk a node must still be able to follow a new leader.
+    Space for the next ballot is reserved in advance, so that a node with a full disk can still follow a new leader.
     """
 
     def __init__(self, path: Path) -> None:
@@ -45,7 +45,11 @@ class FileBallot:
         self._reserve()
 
     def load(self) -> tuple[int, str | None]:
-        """What was saved last. Raises JournalDamaged: a guess could vote twice, so that two nodes lead one term."""
+        """Return the last saved term and vote.
+
+        Raises JournalDamaged if the file is corrupt: guessing could cast a second vote and elect two leaders in one
+        term.
+        """
         try:
             content = self._path.read_bytes()
         except FileNotFoundError:
@@ -66,7 +70,7 @@ class FileBallot:
                 )
 
     def save(self, term: int, vote: str | None) -> None:
-        """Write, sync the file, rename, sync the folder."""
+        """Write and sync a temporary file, rename it, and sync the directory."""
         body = codec.pack([_FORMAT, term, vote])
         try:
             handle = os.open(self._draft, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
@@ -85,7 +89,7 @@ class FileBallot:
         self._reserve()
 
     def _reserve(self) -> None:
-        """Take the space for the next ballot, if there is some; what a crash left may be used for it."""
+        """Reserve space for the next ballot if the disk has any. A file left by a crash may be reused."""
         try:
             if not _is_reserve(self._draft):
                 self._draft.unlink(missing_ok=True)
@@ -100,7 +104,7 @@ class FileBallot:
 
 
 def _is_reserve(path: Path) -> bool:
-    """Whether it is a file of ours, of the right size, with no other name."""
+    """Return whether `path` is a regular file with mode 0600, the reserved size and no other hard link."""
     try:
         found = path.lstat()
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""Bringing a follower up to date whose next entry is gone from the log: the state itself, in parts."""
+"""InstallSnapshot: send the state in chunks to a follower whose next entry has been compacted from the log."""
 
 from collections.abc import Callable
 from typing import Any, Final, Protocol
@@ -15,54 +15,54 @@ from strongroom_cluster.raft.syncobj import Library
 from strongroom_storage.errors import StoreFull
 from strongroom_storage.files import is_full
 
-# A snapshot that the disk had no space for is not asked for again at once: it may be as large as the disk.
+# Delay before requesting a snapshot again after the disk filled up: the snapshot may be as large as the disk.
 FULL_PAUSE_SECONDS: Final = 10.0
 
-# How often a long transfer logs how far it is.
+# Interval between progress log lines of a long transfer.
 PROGRESS_SECONDS: Final = 5.0
 
 
 class Node(Protocol):
-    """What catching up needs of the consensus core."""
+    """The part of the consensus core that snapshot transfers use."""
 
     @property
     def wake(self) -> Callable[[], None]:
-        """Asks for a pump."""
+        """Return the callback that schedules a pump."""
         ...
 
     def installed(self, index: int, term: int) -> None:
-        """The state machine holds a snapshot."""
+        """Record that the state machine has installed a snapshot."""
         ...
 
     def fail(self, error: BaseException) -> None:
-        """Stop for good."""
+        """Stop the node permanently."""
         ...
 
 
 class _Pace:
-    """The beginning of a transfer, and when it is to be logged how far it is. Pure."""
+    """The start time of a transfer and the timer for its progress log lines. No I/O."""
 
     def __init__(self, began: float) -> None:
         self._began = self._last = began
 
     def is_due(self, moment: float) -> bool:
-        """Whether to say it now."""
+        """Return whether a progress line is due, and restart the interval if so."""
         if moment - self._last < PROGRESS_SECONDS:
             return False
         self._last = moment
         return True
 
     def seconds(self, moment: float) -> float:
-        """How long it has taken."""
+        """Return the time elapsed since the transfer started."""
         return moment - self._began
 
     def fields(self, size: int, moment: float) -> dict[str, Any]:
-        """How much, and in what time, for the log."""
+        """Return the size and duration as log fields."""
         return {"bytes": size, "seconds": round(self.seconds(moment), 1)}
 
 
 class Catchup:
-    """Both sides of sending a snapshot. At most a window of parts is on the way."""
+    """The leader's and the follower's side of a snapshot transfer. At most one window of chunks is in flight."""
 
     def __init__(self, place: Place, raft: Library, configuration: Configuration, node: Node) -> None:
         self._place = place
@@ -73,15 +73,15 @@ class Catchup:
         self._incoming: SnapshotWriter | None = None
         self._incoming_from = ""
         self._is_finishing = False
-        self._ready: tuple[str, wire.SnapshotPart, SnapshotWriter] | None = None  # whole, and waits for the disk
+        self._ready: tuple[str, wire.SnapshotPart, SnapshotWriter] | None = None  # complete, waiting for the disk
         self._full_until = 0.0
         self._outgoing_pace: dict[str, _Pace] = {}
         self._incoming_pace = _Pace(0.0)
 
-    # The leader's side
+    # Leader side
 
     def send(self, peer: str, progress: Progress, number: int) -> None:
-        """Send the parts that the window allows; begins a snapshot if none is on its way."""
+        """Send the chunks that the window allows, starting a snapshot if none is in flight."""
         if progress.is_full:
             self._ask(peer, number)
             return
@@ -95,7 +95,7 @@ class Catchup:
         self._send_parts(peer, outgoing, number)
 
     def _ask(self, peer: str, number: int) -> None:
-        """A heartbeat for a node that had no space for a snapshot: an empty part, to which it says how it stands."""
+        """Send an empty chunk as a heartbeat to a follower with a full disk. The response reports its disk status."""
         index = self._machine.applied_index
         term = self._place.journal.term_at(index) or 0
         self._place.network.send(peer, wire.SnapshotPart(self._raft.term, index, term, 0, b"", False, number))
@@ -106,7 +106,7 @@ class Catchup:
         while outgoing.may_send or is_first:
             is_first = False
             at = outgoing.sent if outgoing.may_send else outgoing.confirmed
-            size = SNAPSHOT_PART_BYTES if outgoing.may_send else 0  # an empty part is a heartbeat
+            size = SNAPSHOT_PART_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
             data, is_last = reader.read(at, size) if size else (b"", False)
             part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, at, data, is_last, number)
             self._place.network.send(peer, part)
@@ -115,7 +115,7 @@ class Catchup:
                 outgoing.is_all_sent = is_last
 
     def on_ack(self, peer: str, message: wire.SnapshotAck) -> None:
-        """The follower has taken a part."""
+        """Handle a follower's acknowledgment of a chunk."""
         progress = self._configuration.progress.get(peer)
         outgoing = progress.snapshot if progress is not None else None
         if outgoing is None or message.state_index != outgoing.reader.index:
@@ -128,7 +128,7 @@ class Catchup:
                 self._send_parts(peer, outgoing, message.round)
 
     def caught_up(self, peer: str, progress: Progress) -> None:
-        """The follower acknowledges entries, and so has the state that was sent to it, or needs none any more."""
+        """Finish the transfer: a follower that acknowledges entries has the snapshot or no longer needs it."""
         outgoing = progress.snapshot
         progress.end_snapshot()
         pace = self._outgoing_pace.pop(peer, None)
@@ -137,11 +137,11 @@ class Catchup:
             self._place.stats.snapshot_send_seconds.observe(pace.seconds(now()))
             self._place.events.log(Event.SNAPSHOT_SENT, peer=peer, **pace.fields(outgoing.sent, now()))
 
-    # The follower's side
+    # Follower side
 
     def on_part(self, peer: str, part: wire.SnapshotPart) -> None:
-        """Take a part from the leader, in order; anything else is answered with what is wanted."""
-        # Follows the leader as for any of its messages; a commit index of 0 says nothing about this log.
+        """Store the next chunk from the leader. Respond to an out-of-order chunk with the expected offset."""
+        # Follow the leader as for any of its messages. A commit index of 0 implies nothing about this log.
         self._raft.take_entries(peer, part.term)
         if self._is_known(peer, part):
             return
@@ -174,7 +174,7 @@ class Catchup:
             self._want(peer, part, incoming.stored)
 
     def _stored(self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter) -> None:
-        """A part is written: ask on from there, so that a slow disk slows the leader, and does not fill the memory."""
+        """Request more data only once a chunk is written, so a slow disk throttles the leader and memory is bounded."""
         if incoming is self._incoming:
             self._want(peer, part, incoming.stored)
             pace, moment = self._incoming_pace, now()
@@ -183,12 +183,12 @@ class Catchup:
                 self._place.events.log(Event.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
 
     def _want(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
-        """Say where to go on, and whether there is space for it."""
+        """Send the leader the next expected offset and this node's disk status."""
         room = self._place.space.room if self._full_until <= now() else Room.NONE
         self._answer(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, room))
 
     def _abandon(self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException) -> None:
-        """This snapshot is not usable; the leader sends it again, if it was for want of space after a pause."""
+        """Discard an unusable snapshot. The leader resends it, after a delay if the disk was full."""
         self._incoming = None
         incoming.close()
         if isinstance(error, JournalFull) or is_full(error):
@@ -198,9 +198,10 @@ class Catchup:
         self._want(peer, part, 0)
 
     def _is_known(self, peer: str, part: wire.SnapshotPart) -> bool:
-        """Whether the log holds what the snapshot stands for; then it is kept, with what follows.
+        """Acknowledge the snapshot and return True if the log already contains its last included entry.
 
-        What follows may have been acknowledged meanwhile: throwing it away would break that promise.
+        The log is then retained, including later entries. They may have been acknowledged, so they must not be
+        discarded.
         """
         index = part.state_index
         if index > self._raft.commit_index:
@@ -216,7 +217,7 @@ class Catchup:
         self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException | None
     ) -> None:
         if incoming is not self._incoming:
-            return  # this node has stopped taking part meanwhile
+            return  # this node has withdrawn in the meantime
         if error is not None:
             self._is_finishing = False
             self._abandon(peer, part, incoming, error)
@@ -225,7 +226,7 @@ class Catchup:
         self.resume()
 
     def resume(self) -> None:
-        """Install what is ready, unless the disk writes the journal, which begins anew with it: then when it has."""
+        """Install a complete snapshot. Installing resets the journal, so it waits for a journal write in progress."""
         if self._ready is None or self._place.journal.is_writing:
             return
         peer, part, incoming = self._ready
@@ -240,7 +241,7 @@ class Catchup:
         except StoreFull as error:
             self._abandon(peer, part, incoming, error)
             return
-        except Exception as failure:  # noqa: BLE001  -- half an installation must not go on
+        except Exception as failure:  # noqa: BLE001  -- never continue after a partial installation
             self._node.fail(failure)
             return
         incoming.clear()
@@ -253,13 +254,13 @@ class Catchup:
         self._node.wake()
 
     def lost(self, peer: str) -> None:
-        """A connection is gone. What came through it is sent anew from its beginning, so it begins here too."""
+        """Discard a partial snapshot from a disconnected peer, which will resend it from the start."""
         if self._incoming is not None and self._incoming_from == peer and not self._is_finishing:
             self._incoming.close()
             self._incoming = None
 
     def end(self) -> None:
-        """This node takes part no more: throw away what is being received."""
+        """Discard any incoming snapshot because this node is withdrawing from the cluster."""
         incoming, self._incoming, self._ready = self._incoming, None, None
         self._is_finishing = False
         if incoming is not None:

@@ -1,7 +1,7 @@
-"""The certificates of a cluster: its own authority, and one short-lived certificate for each node.
+"""Cluster certificates: the cluster's own CA and a short-lived certificate for each node.
 
-A node's certificate names the node id and nothing else; both ends of a connection compare it. Keys are made here and
-never written to a disk by this module. ECDSA on P-256, as TLS 1.3 wants it everywhere.
+A node's certificate contains only the node ID, which both sides of a connection verify. This module generates the keys
+and never writes them to disk. Keys are ECDSA P-256, which every TLS 1.3 implementation supports.
 """
 
 import datetime as dt
@@ -23,19 +23,19 @@ from strongroom_storage.memory_file import expose_as_file
 
 AUTHORITY_DAYS: Final = 3650
 NODE_DAYS: Final = 30
-# For a member to connect again, with its present certificate, when the authority behind its old one has ended.
+# Grace period for a member to reconnect with its current certificate after the CA of its old one is retired.
 FAREWELL_SECONDS: Final = 5.0
-# Clocks of two nodes may differ by so much. It helps no attacker: before it was made, nobody had a certificate's key.
+# Tolerated clock skew between nodes. Backdating does not help an attacker: the key did not exist before issuance.
 _SKEW: Final = dt.timedelta(days=1)
 
 
 class CertificateInvalid(ClusterError):
-    """A certificate is not what a node of this cluster would show."""
+    """A certificate is not valid for a node of this cluster."""
 
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """The cluster's own certificate authority. Its key belongs behind the barrier."""
+    """The cluster's CA. Its key must be stored behind the barrier."""
 
     certificate: bytes  # PEM
     key: SecretBytes = field(repr=False)  # PEM, PKCS #8
@@ -43,7 +43,7 @@ class Authority:
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """What a node shows (`certificate`, `key`), and whom it trusts: one authority, or two while they rotate."""
+    """A node's certificate and key, and the CAs that it trusts: one, or two during a rotation."""
 
     certificate: bytes
     key: SecretBytes = field(repr=False)
@@ -51,7 +51,7 @@ class Credentials:
 
 
 def make_authority(now: float) -> Authority:
-    """A new authority; `now` in Unix seconds."""
+    """Generate a CA. `now` is in Unix seconds."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "strongroom cluster")])
     moment = _moment(now)
@@ -72,10 +72,10 @@ def make_authority(now: float) -> Authority:
 
 
 def issue(authority: Authority, node_id: str, now: float, *, also_trusted: bytes = b"") -> Credentials:
-    """A certificate for a node, valid for 30 days; renew it after half of them.
+    """Issue a node certificate that is valid for 30 days and should be renewed halfway through.
 
-    While the authority is rotated, `also_trusted` is the other one's certificate: first every node trusts both, then
-    every node gets a certificate of the new one, then the old one is forgotten.
+    During a CA rotation, `also_trusted` is the other CA's certificate. First every node trusts both CAs, then every
+    node gets a certificate from the new CA, and then the old CA is removed.
     """
     issuer = x509.load_pem_x509_certificate(authority.certificate)
     issuer_key = serialization.load_pem_private_key(authority.key.reveal(), None)
@@ -105,9 +105,10 @@ def issue(authority: Authority, node_id: str, now: float, *, also_trusted: bytes
 
 
 def renewal_due(credentials: Credentials, now: float) -> bool:
-    """Whether half of a certificate's life is over; `now` in Unix seconds.
+    """Return whether half of the certificate's lifetime has passed. `now` is in Unix seconds.
 
-    Or whether it has yet to begin: then it was made while the clock was ahead, and nobody takes it.
+    Renewal is also due if the certificate is not yet valid: it was issued while the clock was ahead, and peers reject
+    it.
     """
     certificate = x509.load_pem_x509_certificate(credentials.certificate)
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
@@ -115,10 +116,10 @@ def renewal_due(credentials: Credentials, now: float) -> bool:
 
 
 def make_context(credentials: Credentials, *, is_server: bool, protocols: Sequence[str] = ()) -> ssl.SSLContext:
-    """TLS 1.3 with a certificate asked of both sides, trusting the cluster's authority alone.
+    """Create a mutual TLS 1.3 context that trusts only the cluster's CA.
 
-    Names are compared by `peer_of`, not by the TLS library: a node id need not be a host name. `protocols` are what
-    this side speaks, chosen from in the handshake (RFC 7301).
+    `peer_of` checks names instead of the TLS library, because a node ID need not be a hostname. `protocols` are offered
+    through ALPN (RFC 7301).
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -127,25 +128,25 @@ def make_context(credentials: Credentials, *, is_server: bool, protocols: Sequen
     context.verify_flags |= ssl.VERIFY_X509_STRICT
     context.set_alpn_protocols(list(protocols))
     if is_server:
-        context.num_tickets = 0  # connections live for days; a ticket would only outlive a certificate
+        context.num_tickets = 0  # connections last for days; a ticket would only outlive a certificate
     context.load_verify_locations(cadata=credentials.trusted.decode("ascii"))
     load_chain(context, credentials.certificate, credentials.key)
     return context
 
 
 def load_chain(context: ssl.SSLContext, certificate: bytes, key: SecretBytes) -> None:
-    """Load a PEM certificate and its key without writing the key to a disk.
+    """Load a PEM certificate and its key without writing the key to disk.
 
-    Raises OSError if they are not a certificate with its key.
+    Raises OSError if they are not a matching certificate and key.
     """
     with expose_as_file(certificate + b"\n" + key.reveal()) as path:
         context.load_cert_chain(path)
 
 
 def peer_of(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]:
-    """The node id in the certificate of the other side, and the format that was chosen in the handshake.
+    """Return the node ID in the peer's certificate and the format negotiated in the handshake.
 
-    Raises CertificateInvalid, also if none of `protocols` was.
+    Raises CertificateInvalid unless the certificate names exactly one node and one of `protocols` was negotiated.
     """
     chosen = protocols.get(tls.selected_alpn_protocol() or "")
     if chosen is None:
@@ -160,9 +161,10 @@ def peer_of(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]
 
 
 def is_trusted(tls: ssl.SSLObject | None, trusted: bytes) -> bool:
-    """Whether one of the authorities `trusted` (PEM) has signed what the other side showed in its handshake.
+    """Return whether one of the CAs in `trusted` (PEM) signed the peer's certificate.
 
-    To be asked again when authorities end: connections live for days. Without TLS it is this node's own process.
+    Connections last for days, so check again whenever a CA is retired. A connection without TLS comes from one of this
+    node's own processes and is trusted.
     """
     shown = None if tls is None else tls.getpeercert(binary_form=True)
     if shown is None:

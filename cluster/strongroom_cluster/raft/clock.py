@@ -1,4 +1,4 @@
-"""The clock of all consensus in this process. It is one, because pysyncobj knows only a global function."""
+"""The consensus clock. It is process-wide because pysyncobj reads the time from a global function."""
 
 import time
 from collections.abc import Callable
@@ -7,10 +7,10 @@ _clock: list[Callable[[], float]] = [time.monotonic]
 
 
 def now() -> float:
-    """Seconds on that clock, which never goes back."""
+    """Return the monotonic time in seconds."""
     return _clock[0]()
 
 
 def use_clock(clock: Callable[[], float]) -> None:
-    """Replace the clock, as a simulator does."""
+    """Replace the clock, for example in a simulator."""
     _clock[0] = clock

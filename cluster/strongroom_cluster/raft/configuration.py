@@ -1,4 +1,4 @@
-"""The members in force at a node, and how each of the others stands. See `membership` for the rules."""
+"""A node's current cluster configuration and the state of its peers. See `membership` for the rules."""
 
 from dataclasses import replace
 from typing import Final
@@ -13,15 +13,15 @@ from strongroom_cluster.raft.progress import Progress
 from strongroom_cluster.raft.space import Outlook, look
 from strongroom_cluster.raft.syncobj import Library
 
-# No log holds this, so that whatever it does hold is taken up.
+# A sentinel that no log contains, so that the next configuration is always adopted.
 _NOTHING_SEEN: Final = (-1, b"")
 
 
 class Configuration:
-    """The newest members in the log of this node, and the nodes that it speaks to because of them.
+    """The latest configuration in this node's log, and the peers that the node connects to as a result.
 
-    `progress` is what a leader knows of the others; `connected` are those that can be reached, with the newest format
-    that each reads; `outlook` says whether their disks let a leader commit.
+    `progress` is the leader's replication state for each peer. `connected` maps each reachable peer to the latest
+    format that it reads. `outlook` reports whether their disk space lets a leader commit.
     """
 
     def __init__(self, place: Place, raft: Library) -> None:
@@ -31,30 +31,31 @@ class Configuration:
         self.progress: dict[str, Progress] = {}
         self.connected: dict[str, int] = {}
         self.outlook = Outlook()
-        self.leaving: dict[str, tuple[str, float]] = {}  # address and deadline of nodes that are members no more
+        self.leaving: dict[str, tuple[str, float]] = {}  # address and deadline of each removed node
         self.rescue = place.rescue
-        self.disowned_by: set[str] = set()  # nodes that say that this one is no member
-        self._members_at = 0  # index of the entry that the members are from
-        self._seen: tuple[int, bytes] | None = _NOTHING_SEEN  # what is in force, as the log has it
+        self.disowned_by: set[str] = set()  # nodes reporting that this node is not a member
+        self._members_at = 0  # index of the current configuration entry
+        self._seen: tuple[int, bytes] | None = _NOTHING_SEEN  # the current configuration, as in the log
 
     # This node
 
     @property
     def is_voter(self) -> bool:
-        """Whether this node counts in elections, as far as it knows."""
+        """Return whether this node is a voter in its current configuration."""
         return self._place.name in self.members.voters
 
     @property
     def is_removed(self) -> bool:
-        """Whether this node knows a cluster that it does not belong to."""
+        """Return whether this node has a configuration that does not include it."""
         return bool(self.members.voters) and self._place.name not in self.members
 
     @property
     def is_excluded(self) -> bool:
-        """Whether a majority of the other voters that this node knows of say that it is no member.
+        """Return whether a majority of the other known voters report that this node is not a member.
 
-        It was removed while it was down, and no log will say so. A few may not know a member yet, or any more; so
-        whoever of them speaks to it as to a member takes that back, and a leader takes back all.
+        The node was then removed while it was down and will never receive that log entry. A minority may have an
+        outdated configuration. A peer therefore retracts its report by treating this node as a member, and a message
+        from a leader retracts all reports.
         """
         if not self.disowned_by:
             return False
@@ -62,7 +63,7 @@ class Configuration:
         return len(self.disowned_by & others) > len(others) // 2
 
     def note_disowned(self, peer: str) -> None:
-        """A node says that this one is no member."""
+        """Record a peer's report that this node is not a member."""
         was_excluded = self.is_excluded
         if peer in self.members.voters:
             self.disowned_by.add(peer)
@@ -70,7 +71,7 @@ class Configuration:
             self._place.events.log(Event.EXCLUDED, told_by=",".join(sorted(self.disowned_by)))
 
     def note_owned(self, peer: str, *, is_leader: bool) -> None:
-        """A node speaks to this one as to a member."""
+        """Record that a peer treats this node as a member."""
         was_excluded = self.is_excluded
         if is_leader:
             self.disowned_by.clear()
@@ -79,10 +80,10 @@ class Configuration:
         if was_excluded and not self.is_excluded:
             self._place.events.log(Event.INCLUDED, told_by=peer)
 
-    # The members
+    # Membership
 
     def adopt(self) -> None:
-        """Put the newest configuration of the log, or else the state machine's, in force."""
+        """Adopt the latest configuration in the log, or the state machine's if the log has none."""
         newest = self._place.journal.newest_members
         if newest == self._seen:
             return
@@ -92,12 +93,13 @@ class Configuration:
         if self.rescue is not None and not self.rescue.is_over(members):
             self._members_at, members = 0, self.rescue.members
         if self._raft.is_leader:
-            # A node that goes gets the entry that says so, or it would wait for a leader that has forgotten it.
+            # Keep replicating to a removed node until it has its removal entry. Otherwise it would wait for a leader
+            # that no longer contacts it.
             deadline = now() + self._place.timings.commit_seconds_max
             for name in set(self.progress) & set(self.members.addresses) - set(members.addresses):
                 self.leaving[name] = (self.members.addresses[name], deadline)
         for name in set(members.addresses) - set(self.members.addresses):
-            self._forget(name)  # it may come back empty: what it had before must not count
+            self._forget(name)  # it may return with an empty log, so its old match index must not count
         if members != self.members:
             voters, learners = (",".join(sorted(names)) for names in (members.voters, members.learners))
             self._place.events.log(
@@ -107,14 +109,14 @@ class Configuration:
         self._meet()
 
     def adopt_anew(self) -> None:
-        """Do so although the log holds nothing new: the state machine's configuration may be another one."""
+        """Adopt the configuration even if the log is unchanged, because the state machine's may differ."""
         self._seen = _NOTHING_SEEN
         self.adopt()
 
     def forget_unwritten(self) -> None:
-        """Go back to what is on the disk if that is full: a vote is given by what this node will hold.
+        """Drop unwritten entries if the disk is full, so that votes are based on the durable log.
 
-        Entries beyond that it never acknowledged, and may never hold.
+        This node never acknowledged those entries and may never store them.
         """
         if self._place.space.is_full and not self._raft.is_leader:
             self._place.journal.forget_unwritten()
@@ -122,11 +124,11 @@ class Configuration:
 
     @property
     def is_rescued(self) -> bool:
-        """Whether an operator's members are in force that the log does not hold."""
+        """Return whether the current configuration comes from `peers.json` and is not in the log yet."""
         return self.rescue is not None and self.members is self.rescue.members
 
     def unwritten(self) -> Members | None:
-        """The members as a leader is to put them into the log, if it has news of them: from there the others get it."""
+        """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
         if self.members.format >= NEWEST and self.rescue is None:
             return None
         known = common_format(self.members, self._place.name, self.connected)
@@ -136,16 +138,16 @@ class Configuration:
         return None
 
     def end_rescue(self) -> None:
-        """Need an operator's members no more once the store holds newer ones; these count, whatever they become."""
+        """End a `peers.json` recovery once the store holds a newer configuration, which then takes precedence."""
         stored = self._place.machine.members()
         if self.rescue is not None and stored is not None and self.rescue.is_over(decode_members(stored)):
             self.rescue = None
             self._place.rescued()
 
-    # The others
+    # Peers
 
     def connect(self, peer: str, reads: int) -> None:
-        """A node can be reached, which reads that format; what was on the way before is lost."""
+        """Record that a peer is reachable and which format it reads. Earlier in-flight messages are lost."""
         self.connected[peer] = reads
         self._raft.connect(peer)
         progress = self.progress.get(peer)
@@ -154,7 +156,7 @@ class Configuration:
         self.review_space()
 
     def disconnect(self, peer: str) -> None:
-        """A node cannot be reached any more."""
+        """Record that a peer is unreachable."""
         self.connected.pop(peer, None)
         self._raft.disconnect(peer)
         progress = self.progress.get(peer)
@@ -163,7 +165,7 @@ class Configuration:
         self.review_space()
 
     def peers(self) -> list[PeerStatus]:
-        """How the members stand, as far as this node sees; only a leader sees others than itself."""
+        """Return the status of the members. Only a leader reports nodes other than itself."""
         raft, members, moment = self._raft, self.members, now()
         last_index = self._place.journal.last_index
         found = [PeerStatus(self._place.name, self.is_voter, raft.is_leader, 0.0, last_index)]
@@ -174,20 +176,21 @@ class Configuration:
         return found
 
     def begin_term(self) -> None:
-        """Forget what was known of followers: acks of older terms say nothing about this one."""
+        """Reset the followers' progress: acks from earlier terms are not valid in this one."""
         for peer in self.progress.values():
             peer.end_snapshot()
         self.progress = {name: Progress(self._place.journal.last_index + 1) for name in self.progress}
 
     def may_send(self, peer: str) -> bool:
-        """Whether a node may have the log; one that goes gets the entry that says so when it is committed.
+        """Return whether entries may be sent to a peer. A removed node gets its removal only once it is committed.
 
-        Before, it could be the only one that knows: it would not campaign, and its log would outvote all others.
+        Otherwise it could be the only node with that entry. It would not campaign, and it would deny its vote to every
+        candidate because its own log is more up-to-date.
         """
         return peer not in self.leaving or self._raft.commit_index >= self._members_at
 
     def release(self, moment: float) -> None:
-        """Let go of nodes that know they are no members, or cannot learn it."""
+        """Disconnect from removed nodes that have received their removal or can no longer receive it."""
         gone = {
             name
             for name, (_, deadline) in self.leaving.items()
@@ -198,7 +201,7 @@ class Configuration:
             self._meet()
 
     def review_space(self) -> None:
-        """See whether commands can still be committed; to be called whenever that may have changed."""
+        """Recompute whether disk space allows commands to be committed. Call whenever that may have changed."""
         voters, progress = self.members.voters, self.progress
         others = [progress[name].room for name in voters if name in self.connected and name in progress]
         self.outlook = look(len(voters), self._place.space.room, others)
@@ -211,7 +214,7 @@ class Configuration:
             progress.end_snapshot()
 
     def _meet(self) -> None:
-        """Be connected with the members, and with those that are yet to learn that they are none any more."""
+        """Connect to the members, and to removed nodes that have not yet received their removal."""
         leaving = {name: address for name, (address, _) in self.leaving.items() if name not in self.members}
         addresses = {**self.members.addresses, **leaving}
         addresses.pop(self._place.name, None)

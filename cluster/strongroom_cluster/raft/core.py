@@ -1,7 +1,7 @@
-"""The consensus of one node, without clock, network, disk or loop of its own: whoever drives it provides them.
+"""One node's consensus logic. The driver provides the clock, network, disk and event loop.
 
-The driver calls `receive` for each message, `pump` soon after `wake` was called and at every tick, writes what
-`next_write` gives and then calls `synced`. Every method runs to its end; none waits.
+The driver calls `receive` for each message, and `pump` on every tick and soon after `wake`. It writes what `next_write`
+returns and then calls `synced`. Every method runs to completion without blocking.
 """
 
 from collections.abc import Callable
@@ -33,7 +33,7 @@ from strongroom_cluster.raft.syncobj import Library
 
 
 class Core:
-    """Owns the parts of one node's consensus, and has each do what is due. `wake` asks the driver for a `pump`."""
+    """Owns and drives the components of one node's consensus. `wake` requests a `pump` from the driver."""
 
     def __init__(self, place: Place, wake: Callable[[], None]) -> None:
         self.name = place.name
@@ -70,33 +70,33 @@ class Core:
         self.configuration.adopt()
         self.elections.campaign_if_alone()
 
-    # What the driver and the node ask
+    # Interface for the driver and the node
 
     @property
     def is_sole_leader(self) -> bool:
-        """Whether this node alone decides, so that what it has applied is all that was ever acknowledged."""
+        """Return whether this node leads as the only voter, so that it has applied every acknowledged write."""
         return len(self.configuration.members.voters) == 1 and self.raft.is_settled and self.failure is None
 
     @property
     def may_propose(self) -> bool:
-        """Whether `propose` takes commands now."""
+        """Return whether `propose` currently accepts commands."""
         is_staying = self.handover.successor is None and self.failure is None
         return self.raft.is_settled and is_staying and not self.journal.restores
 
     @property
     def lacks_space(self) -> bool:
-        """Whether this node leads and takes no commands for want of space, here or on too many others."""
+        """Return whether this leader rejects commands for lack of disk space, locally or on too many followers."""
         is_short = self.configuration.outlook.is_short or self.entries.undecided > self.raft.applied_index
         return is_short and self.raft.is_leader
 
     def propose(self, command: bytes, settled: Settled) -> int:
-        """Append a command; its index. Raises ProposalRefused, and ProposalFull if there is no space."""
+        """Append a command and return its index. Raises ProposalRefused, or ProposalFull if disk space is low."""
         self._require_proposable()
         self.stats.proposed += 1
         return self.entries.append(bytes([wire.KIND_COMMAND]) + command, settled)
 
     def change_members(self, members: Members, settled: Settled) -> int:
-        """Append a configuration, in force at once. Raises ChangeRefused or ProposalRefused."""
+        """Append a configuration, which takes effect immediately. Raises ChangeRefused or ProposalRefused."""
         self._require_proposable()
         if self.journal.members_index > self.raft.commit_index:
             raise ProposalRefused("another change of members is not committed yet")
@@ -108,7 +108,7 @@ class Core:
         return index
 
     def append(self, data: bytes, settled: Settled) -> int:
-        """Put an entry of any kind into the log of a leader that may propose; its index."""
+        """Append an entry of any kind and return its index. The caller must check `may_propose`."""
         return self.entries.append(data, settled)
 
     def _require_proposable(self) -> None:
@@ -119,10 +119,10 @@ class Core:
             raise ProposalFull(f"no space left {where}")
 
     def give_up(self, index: int) -> None:
-        """Nobody waits for this proposal any more.
+        """Abandon a proposal that timed out.
 
-        It may still happen, so this node must not go on as if it had not: it leads again only when all is decided. If
-        only space is wanting, it goes on leading, for the reads; it takes no proposals before that one is applied.
+        The entry may still commit, so the leader steps down and can serve again only once its log is resolved. If the
+        cause is lack of disk space, it remains leader to serve reads and rejects proposals until the entry is applied.
         """
         self.entries.pending.pop(index, None)
         if self.lacks_space:
@@ -131,7 +131,7 @@ class Core:
             self.elections.step_down(f"entry {index} was not decided in time")
 
     def bootstrap(self, members: Members) -> None:
-        """Begin a cluster, durably: every first member begins with this same entry. Only on an empty log."""
+        """Durably write the first configuration entry to an empty log. All initial members start with this entry."""
         journal = self.journal
         if journal.last_index or self.raft.term:
             raise ProposalRefused("this node has a log already")
@@ -145,9 +145,9 @@ class Core:
         self.elections.campaign_if_alone()
 
     def read(self, answer: Answer) -> None:
-        """Want an index at which a read is linearizable; the answer comes when it is applied here, or None.
+        """Request a read index. `answer` receives it once it is applied locally, or None on failure.
 
-        `ask` must be called soon, once for all who want one.
+        Call `ask` soon afterwards, once for all pending reads.
         """
         if self.failure is not None:
             answer(None)
@@ -155,30 +155,30 @@ class Core:
             self.reads.read(answer)
 
     def ask(self) -> None:
-        """Ask others for what the reads here wait for. `pump` does it too, at ten times the cost."""
+        """Send the messages that pending reads need. `pump` also does this, at ten times the cost."""
         if self.failure is None:
             with FailStop(self.fail):
                 self.reads.seek(now())
 
     def transfer(self, target: str | None = None, reason: str = "asked to") -> str:
-        """Begin to hand leadership to a voter, by default the one furthest ahead; who that is.
+        """Start a leadership transfer, by default to the most up-to-date voter, and return the target.
 
-        Proposals are refused until it has happened or `transfer_seconds_max` are over. Raises ProposalRefused.
+        Proposals are rejected until the transfer completes or `transfer_seconds_max` elapses. Raises ProposalRefused.
         """
         chosen = self.handover.begin(target, reason)
         self.wake()
         return chosen
 
-    # Taking part
+    # Participation
 
     def connected(self, peer: str, reads: int = OLDEST) -> None:
-        """A connection to a node is up, which reads that format; what was on the way before is lost."""
+        """Handle a new connection to a peer that reads format `reads`. Earlier in-flight messages are lost."""
         self.events.log(Event.CONNECTED, peer=peer)
         self.configuration.connect(peer, reads)
         self.wake()
 
     def disconnected(self, peer: str) -> None:
-        """A connection is gone."""
+        """Handle a lost connection."""
         self.events.log(Event.DISCONNECTED, peer=peer)
         self.configuration.disconnect(peer)
         self.restoration.lost(peer)
@@ -187,11 +187,11 @@ class Core:
             self.elections.lose_leader()
 
     def unreached(self, peer: str, address: str, reason: str) -> None:
-        """There has been no connection to a node for a while."""
+        """Log that a peer has been unreachable for a while."""
         self.events.log(Event.UNREACHED, peer=peer, address=address, reason=reason)
 
     def withdraw(self) -> None:
-        """Take no part any more: do not lead, answer nothing, know nobody."""
+        """Withdraw from the cluster: step down, fail pending reads and disconnect all peers."""
         self.elections.step_down("takes no part any more")
         self.handover.end()
         self.reads.refuse_all()
@@ -201,14 +201,14 @@ class Core:
             self.disconnected(peer)
 
     def rejoin(self) -> None:
-        """Take part again, as after a restart: whoever leads is to be heard before this node campaigns."""
+        """Rejoin as after a restart: wait an election timeout for a leader before campaigning."""
         self.configuration.disowned_by.clear()
         self.elections.hear_leader()
         self.raft.resign()
         self.elections.campaign_if_alone()
 
     def fail(self, error: BaseException) -> None:
-        """Stop for good: nothing is sent, counted or applied any more."""
+        """Stop permanently: nothing more is sent, committed or applied."""
         if self.failure is None:
             self.failure = error
             self.events.log(Event.STOPPED, error=repr(error), applied_index=self.raft.applied_index)
@@ -219,7 +219,7 @@ class Core:
     # Running
 
     def pump(self) -> None:
-        """Do what is due: elections, commits, applying, sending."""
+        """Run the work that is due: elections, commits, applying and replication."""
         if self.failure is not None:
             return
         with FailStop(self.fail):
@@ -240,7 +240,7 @@ class Core:
                 self.wake()
 
     def _lead(self, moment: float) -> None:
-        """Send what is new, and what a leader has to see to besides."""
+        """Replicate new entries and perform the leader's other periodic work."""
         if self.followers.has_news(moment):
             self.raft.send_entries()
         else:
@@ -258,14 +258,14 @@ class Core:
                 self.elections.step_down("no space for its first entry")
 
     def next_write(self) -> Write | None:
-        """Work for the disk, None if there is none now. `synced` must follow before the next one."""
+        """Return the next journal write, or None. Call `synced` before requesting another."""
         journal = self.journal
         if not journal.is_dirty or journal.is_writing or self.failure is not None:
             return None
         return journal.take() if self.space.may_try(Part.JOURNAL, now()) else None
 
     def synced(self) -> None:
-        """What was taken from the journal is durable, as far as there was space: count it, and answer for it."""
+        """Record and acknowledge a completed journal write, which may be partial if the disk is full."""
         if self.failure is not None:
             return
         with FailStop(self.fail):
@@ -276,18 +276,18 @@ class Core:
             self.wake()
 
     def note_free(self, free_bytes: int) -> None:
-        """So much is free on the disk; called about every second."""
+        """Record the free disk space. Called about once a second."""
         if self.disks.note_free(free_bytes):
             self.wake()
 
     def installed(self, index: int, term: int) -> None:
-        """The state machine has taken a snapshot in place of the log."""
+        """Reset the log after the state machine has installed a snapshot."""
         self.journal.restart_at(index, term)
         self.raft.applied_index = self.raft.commit_index = index
         self.disks.note(Part.JOURNAL, is_full=False)
         self.disks.note(Part.STORE, is_full=False)
         self.owed.drop()
-        # Whether these are in the snapshot cannot be known any more; their deadline will say so.
+        # It is unknown whether the snapshot includes these proposals. They will time out with an unknown outcome.
         self.entries.pending.clear()
         self.configuration.end_rescue()
         self.configuration.adopt_anew()
@@ -297,7 +297,7 @@ class Core:
     # Messages
 
     def receive(self, peer: str, message: wire.Message) -> None:
-        """Take a message from a node whose name is proved."""
+        """Handle a message from an authenticated peer."""
         if self.failure is not None or peer == self.name:
             return
         with FailStop(self.fail):
@@ -309,7 +309,7 @@ class Core:
                 self._receive(peer, message)
                 self.wake()
 
-    def _receive(self, peer: str, message: wire.Message) -> None:  # noqa: C901, PLR0912  -- one case a message
+    def _receive(self, peer: str, message: wire.Message) -> None:  # noqa: C901, PLR0912  -- one case per type
         match message:
             case wire.Append():
                 self.following.on_append(peer, message)
@@ -345,33 +345,33 @@ class Core:
 
 
 class _Duties:
-    """Passes what pysyncobj has a node do to the part whose work it is."""
+    """Dispatches pysyncobj's callbacks to the responsible components."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
 
     def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
-        """Ask a node for its vote."""
+        """Send a RequestVote to a peer."""
         self._core.elections.ask_vote(peer, term, last_index, last_term)
 
     def give_vote(self, peer: str, term: int) -> None:
-        """Vote for a node."""
+        """Grant this node's vote to a candidate."""
         self._core.elections.give_vote(peer, term)
 
     def send_round(self) -> None:
-        """Send followers what they lack, or a heartbeat."""
+        """Send each follower its missing entries or a heartbeat."""
         self._core.followers.send_round()
 
     def apply_committed(self) -> None:
-        """Apply what is committed and durable."""
+        """Apply the entries that are committed and durable."""
         self._core.entries.apply_committed()
 
     def began_election(self) -> None:
-        """This node has voted for itself, durably."""
+        """Record that this node has durably voted for itself."""
         self._core.elections.note_begun()
 
     def began_term(self) -> None:
-        """Forget what was known of followers: acks of older terms say nothing about this one."""
+        """Reset the leader's state: acks from earlier terms are not valid in this one."""
         core = self._core
         core.configuration.begin_term()
         core.owed.drop()
@@ -382,9 +382,9 @@ class _Duties:
         core.configuration.review_space()
 
     def won_office(self) -> None:
-        """This node leads."""
+        """Record that this node became leader."""
         self._core.elections.note_won()
 
     def lost_office(self) -> None:
-        """This node leads no more."""
+        """Record that this node lost leadership."""
         self._core.elections.note_lost()

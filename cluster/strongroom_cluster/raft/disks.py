@@ -1,4 +1,4 @@
-"""What a node notes about its own disk and those of others, and when it should let another one lead for that reason."""
+"""Tracking of local and peer disk space, and the decision to transfer leadership when space runs out."""
 
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import Configuration
@@ -10,16 +10,16 @@ from strongroom_cluster.raft.syncobj import Library
 
 
 class Disks:
-    """Takes note of space that is gone or there again; `space` has the rules."""
+    """Records when disks fill up or recover. See `space` for the rules."""
 
     def __init__(self, place: Place, raft: Library, configuration: Configuration) -> None:
         self._place = place
         self._raft = raft
         self._configuration = configuration
-        self._leave_at = 0.0  # before that this node does not leave office for want of space
+        self._leave_at = 0.0  # earliest time to transfer leadership for lack of space
 
     def note(self, part: Part, *, is_full: bool) -> None:
-        """The journal or the store could not grow, or could."""
+        """Record whether a write to the journal or the store failed for lack of space."""
         if self._place.space.note(part, now(), is_full=is_full):
             if is_full:
                 self._place.events.log(Event.DISK_FULL, part=part.value, applied_index=self._raft.applied_index)
@@ -29,7 +29,7 @@ class Disks:
             self._configuration.review_space()
 
     def note_free(self, free_bytes: int) -> bool:
-        """So much is free here; whether that changes anything."""
+        """Record the free space on this node and return whether its disk status changed."""
         space = self._place.space
         if not space.note_free(free_bytes):
             return False
@@ -42,24 +42,27 @@ class Disks:
         return True
 
     def note_peer(self, peer: str, progress: Progress, room: Room) -> None:
-        """A follower says how its disk stands. What it did not take while it was full is sent again."""
+        """Record a follower's disk status. Entries that it dropped while its disk was full are resent."""
         was_full, progress.room = progress.is_full, room
         if progress.is_full:
             progress.end_snapshot()
         elif was_full:
             progress.restart(progress.acked + 1 if progress.acked else progress.next_index)
         if room is Room.PLENTY:
-            self._wait_for_others()  # perhaps there is space everywhere again, and this node has not found out yet
+            self._wait_for_others()  # space may be back everywhere, and this node has not noticed yet
         self._place.events.log(Event.PEER_ROOM, peer=peer, room=room.name.lower())
         self._configuration.review_space()
 
     def should_leave(self, moment: float) -> bool:
-        """Whether others should lead, who have space and can commit without this node; asked again after a pause."""
+        """Return whether to transfer leadership to voters that have space and form a quorum without this node.
+
+        After returning True, return False for `HANDOVER_PAUSE_SECONDS`.
+        """
         is_due = self._place.space.room and self._configuration.outlook.can_do_without and moment >= self._leave_at
         if is_due:
             self._leave_at = moment + HANDOVER_PAUSE_SECONDS
         return bool(is_due)
 
     def _wait_for_others(self) -> None:
-        """Leave only after all others have had time to say how they stand."""
+        """Delay a leadership transfer until all peers have had time to report their disk status."""
         self._leave_at = max(self._leave_at, now() + 2 * RETRY_SECONDS)

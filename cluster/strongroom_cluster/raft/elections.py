@@ -1,7 +1,8 @@
-"""Elections: a node asks before it campaigns, and nobody unseats a leader that is heard. Over pysyncobj's own votes.
+"""Leader election with pre-vote and leader stickiness, on top of pysyncobj's voting.
 
-Without the question (dissertation §9.6) a node that was cut off comes back with a higher term and stops the cluster;
-without the refusal one that hears only half of the others does so again and again. A transfer orders both off.
+Without pre-vote (Raft dissertation §9.6), a partitioned node returns with a higher term and disrupts the cluster. Nodes
+also deny votes while they hear from a leader; otherwise a partially connected node would disrupt it repeatedly. A
+leadership transfer bypasses both checks.
 """
 
 from typing import Final
@@ -19,14 +20,14 @@ from strongroom_cluster.raft.syncobj import Library
 
 _NEVER: Final = float("inf")
 
-# Why a leader leads no more.
+# Reasons for losing leadership.
 NO_MAJORITY: Final = "no majority answers"
 NEWER_TERM: Final = "another node has a newer term"
 HANDED_OVER: Final = "handed over"
 
 
 class Elections:
-    """When this node campaigns, whom it votes for, and how it came to lead or to lead no more."""
+    """Decides when this node campaigns and whom it votes for, and records why it gained or lost leadership."""
 
     def __init__(
         self, place: Place, raft: Library, configuration: Configuration, handover: Handover, owed: OwedAck
@@ -38,25 +39,25 @@ class Elections:
         self._owed = owed
         self._why_lost = NO_MAJORITY
         self._leader_heard = self._led_from = self._led_until = now()
-        self._is_leader_lost = False  # whether its connection has ended since
+        self._is_leader_lost = False  # whether the leader disconnected since it was last heard
         self._votes: set[str] = set()
-        self._pre_votes: set[str] | None = None  # None while this node does not ask
+        self._pre_votes: set[str] | None = None  # None unless a pre-vote is in progress
         self._is_pre_elected = False
         self._is_transfer = False
         self._unsaved_until = 0.0
 
-    # The leader
+    # Leader contact
 
     def hear_leader(self) -> None:
-        """The leader of this term is there."""
+        """Record contact with the leader of the current term."""
         self._leader_heard = now()
         self._is_leader_lost = False
         self._ask_no_more()
 
     def lose_leader(self) -> None:
-        """The connection with the leader is gone, as when its process ends: campaign soon, and let others do so.
+        """Campaign soon, and allow others to, because the leader disconnected, as when its process exits.
 
-        A leader that others still hear is safe: they refuse the question that comes before an election.
+        A leader that other nodes still hear from is safe, because they deny the pre-vote.
         """
         self._is_leader_lost = True
         pause = self._place.timings.lost_leader_pause(self._place.random())
@@ -64,7 +65,7 @@ class Elections:
 
     @property
     def is_following(self) -> bool:
-        """Whether another node leads and was heard lately."""
+        """Return whether this node has recently heard from another node that is leader."""
         return self._is_leader_fresh and not self._raft.is_leader
 
     @property
@@ -74,13 +75,13 @@ class Elections:
 
     @property
     def _leaderless_seconds(self) -> float:
-        """Since this node heard a leader, or was one."""
+        """Return the time since this node last heard from a leader or was leader itself."""
         return now() - max(self._leader_heard, self._led_until)
 
     def enter(self, term: int) -> bool:
-        """Follow in a newer term; whether that is durable. If there is no space for it, it does not count.
+        """Become a follower in a newer term and return whether the term was persisted.
 
-        But leading is over: others are in that term.
+        If the disk is full, the term is not adopted. A leader steps down anyway, because other nodes are in that term.
         """
         self._owed.drop()
         self._ask_no_more()
@@ -96,24 +97,24 @@ class Elections:
         return False
 
     def step_down(self, reason: str) -> None:
-        """Stop leading, in the same term."""
+        """Step down without changing the term."""
         self._why_lost = reason
         self._raft.resign()
 
     # Campaigning
 
     def campaign_if_due(self) -> None:
-        """Let the library do what is due, an election among it."""
+        """Tick pysyncobj, which starts an election if one is due."""
         self._gate_election()
         try:
             self._raft.tick()
         except JournalFull as error:
-            self._raft.resign()  # it had become a candidate, and nobody was asked
+            self._raft.resign()  # it had become a candidate but sent no RequestVote
             self._note_unsaved(error)
         self._is_transfer = False
 
     def _gate_election(self) -> None:
-        """Let the library begin an election only after a majority said that it would grant one (dissertation §9.6)."""
+        """Let pysyncobj start an election only after a majority has granted a pre-vote (dissertation §9.6)."""
         raft = self._raft
         if raft.is_leader:
             self._pre_votes = None
@@ -124,8 +125,8 @@ class Elections:
         if raft.election_deadline == _NEVER:
             raft.restart_timeout()
         if self._place.space.is_full or self._place.journal.acknowledged.is_missing:
-            # What it could not write it could not commit; whoever has space can do both. And a log without what was
-            # acknowledged must not become everybody's.
+            # A node that cannot write cannot commit, so a node with disk space should lead. A log that lacks
+            # acknowledged entries must never be replicated.
             raft.is_successor = False
             raft.restart_timeout()
         elif raft.is_successor:
@@ -140,7 +141,7 @@ class Elections:
             self._ask_for_votes()
 
     def _ask_for_votes(self) -> None:
-        """Ask the others whether they would vote for this node; their answers have until the next timeout."""
+        """Start a pre-vote. Responses count until the next election timeout."""
         place, term = self._place, self._raft.term
         place.stats.heartbeats_missed += 1
         others = self._configuration.members.voters.keys() - {place.name}
@@ -154,12 +155,12 @@ class Elections:
                 place.network.send(peer, request)
 
     def campaign_if_alone(self) -> None:
-        """A node that is the only voter need not wait for anyone."""
+        """Campaign immediately if this node is the only voter."""
         if self._configuration.is_voter and len(self._configuration.members.voters) == 1:
             self._raft.election_deadline = now() - 1
 
     def on_pre_vote(self, peer: str, message: wire.PreVote) -> None:
-        """The answer to this node's question."""
+        """Handle a pre-vote response."""
         members = self._configuration.members
         if message.own_term > self._raft.term and not self._raft.is_leader and peer in members:
             self.enter(message.own_term)
@@ -172,21 +173,21 @@ class Elections:
                 self._raft.election_deadline = now() - 1
 
     def on_vote(self, peer: str, message: wire.Vote) -> None:
-        """A vote for this node; a second one from the same node does not count."""
+        """Count a vote for this node, ignoring duplicates."""
         is_voter = peer in self._configuration.members.voters
         if message.term == self._raft.term and is_voter and peer not in self._votes:
             self._votes.add(peer)
             self._raft.take_vote(peer, message.term)
 
     def _ask_no_more(self) -> None:
-        """Whoever grants this node its election now grants it too late."""
+        """Cancel the pre-vote, so that late responses are ignored."""
         self._pre_votes = None
         self._is_pre_elected = False
 
     # Voting
 
     def on_pre_vote_request(self, peer: str, message: wire.PreVoteRequest) -> None:
-        """A node asks whether it would get a vote."""
+        """Grant or deny a pre-vote request."""
         self._configuration.forget_unwritten()
         journal, events = self._place.journal, self._place.events
         if self._is_leader_fresh:
@@ -207,9 +208,9 @@ class Elections:
         self._place.network.send(peer, wire.PreVote(message.term, self._raft.term, not reason))
 
     def _give_way(self, peer: str) -> None:
-        """Let a node that asks stand alone, for a moment: two that stand at once take each other's votes.
+        """Briefly delay this node's campaign in favor of `peer`, to avoid a split vote.
 
-        Of two that ask each other the first by name goes on.
+        If both nodes are running a pre-vote, the one with the lower ID continues.
         """
         is_asking = self._pre_votes is not None or self._is_pre_elected
         if (is_asking and self._place.name < peer) or self._raft.is_successor:
@@ -219,7 +220,7 @@ class Elections:
         self._raft.election_deadline = now() + pause
 
     def on_vote_request(self, peer: str, message: wire.VoteRequest) -> None:
-        """A node asks for a vote; the library decides by term and log."""
+        """Handle a RequestVote. pysyncobj decides based on the term and the log."""
         if (self._is_leader_fresh and not message.is_transfer) or self._place.journal.acknowledged.is_missing:
             return
         is_newer = message.term > self._raft.term
@@ -234,30 +235,30 @@ class Elections:
             self._note_unsaved(error)
 
     def _note_unsaved(self, error: JournalFull) -> None:
-        """Term and vote could not be made durable: they do not count, and it is tried again a little later."""
+        """Record that the term and vote could not be persisted. They do not take effect; a later attempt retries."""
         if self._unsaved_until <= now():
             self._unsaved_until = now() + RETRY_SECONDS
             self._place.events.log(Event.UNSAVED, term=self._raft.term, reason=str(error))
 
-    # What the library does
+    # Callbacks from pysyncobj
 
     def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
-        """Ask a node for its vote."""
+        """Send a RequestVote to a peer."""
         self._votes = set()
         self._place.network.send(peer, wire.VoteRequest(term, last_index, last_term, self._is_transfer))
 
     def give_vote(self, peer: str, term: int) -> None:
-        """Vote for a node."""
+        """Grant this node's vote to a candidate."""
         self._place.events.log(Event.VOTE, peer=peer, term=term)
         self._place.network.send(peer, wire.Vote(term))
 
     def note_begun(self) -> None:
-        """This node has voted for itself, durably."""
+        """Record that this node has durably voted for itself."""
         self._place.stats.elections_begun += 1
         self._place.events.log(Event.ELECTION, term=self._raft.term, is_transfer=self._is_transfer)
 
     def note_won(self) -> None:
-        """This node leads: log with whose votes."""
+        """Record that this node won the election, and log who voted for it."""
         milliseconds = round(self._leaderless_seconds * 1000)
         votes = ",".join(sorted({self._place.name, *self._votes}))
         self._place.events.log(Event.ELECTED, term=self._raft.term, milliseconds=milliseconds, votes=votes)
@@ -266,7 +267,7 @@ class Elections:
         self._why_lost = NO_MAJORITY
 
     def note_lost(self) -> None:
-        """This node leads no more: log why."""
+        """Record that this node lost leadership, and log the reason."""
         self._handover.note_lost()
         self._led_until = now()
         stats = self._place.stats

@@ -1,4 +1,4 @@
-"""Entries of the log, from their proposal on this node to their application."""
+"""Log entries, from their proposal on this node until they are applied."""
 
 import time
 from collections.abc import Callable
@@ -16,7 +16,7 @@ from strongroom_cluster.raft.space import Part
 from strongroom_cluster.raft.syncobj import Library
 from strongroom_storage.errors import StoreFull
 
-# Entries applied between two looks at the network, so that heartbeats go out beside a long catch-up.
+# Entries applied between two network polls, so that heartbeats are still sent during a long catch-up.
 _APPLIED_AT_ONCE: Final = 64
 
 
@@ -26,10 +26,10 @@ class _Pending(NamedTuple):
 
 
 class Entries:
-    """Appends what is proposed, applies what is committed, and answers whoever proposed it.
+    """Appends proposals, applies committed entries and notifies the proposers.
 
-    `pending` are the proposals whose fate is not known yet, by index. `undecided` is the index of the newest one that
-    was given up while it could not be committed.
+    `pending` holds the unresolved proposals by index. `undecided` is the index of the latest proposal that was
+    abandoned while it could not be committed.
     """
 
     def __init__(
@@ -56,7 +56,7 @@ class Entries:
         self.undecided = 0
 
     def append(self, data: bytes, settled: Settled) -> int:
-        """Put an entry into the log of a leader that may propose; its index."""
+        """Append an entry and return its index. This node must be a leader that may propose."""
         journal, term = self._place.journal, self._raft.term
         index = journal.last_index + 1
         journal.add(data, index, term)
@@ -65,7 +65,10 @@ class Entries:
         return index
 
     def apply_committed(self) -> None:
-        """Apply what is committed and on this disk: a store ahead of its journal would look damaged after a crash."""
+        """Apply committed entries that are durable locally.
+
+        After a crash, a store ahead of its journal looks corrupt.
+        """
         raft, journal, space = self._raft, self._place.journal, self._place.space
         end = min(raft.commit_index, journal.durable_index, raft.applied_index + _APPLIED_AT_ONCE)
         if end > raft.applied_index and not space.may_try(Part.STORE, now()):
@@ -77,7 +80,7 @@ class Entries:
                 term = self._apply(index)
             except StoreFull:
                 self._disks.note(Part.STORE, is_full=True)
-                break  # it is applied later, and nothing before it
+                break  # retried later; no subsequent entry is applied before it
             pending = self.pending.pop(index, None)
             if pending is not None:
                 pending.settled(index if pending.term == term else None)
@@ -91,7 +94,7 @@ class Entries:
             self._refuse_overtaken()
 
     def _apply(self, index: int) -> int:
-        """Apply an entry; its term. Raises StoreFull, and then nothing has changed."""
+        """Apply an entry and return its term. Raises StoreFull without changing anything."""
         data, _, term = self._place.journal.entry_at(index)
         is_restore = data[0] == wire.KIND_RESTORE
         if is_restore:
@@ -101,8 +104,8 @@ class Entries:
         if is_restore:
             self._place.journal.restored_at(index)
             if self._raft.is_leader:
-                # Followers learn now that this is committed: with the restored keys this node may leave before it
-                # sends the next round.
+                # Tell the followers now that this entry is committed: with the restored keys, this node may leave the
+                # cluster before the next round.
                 self._followers.send_round()
         elif data[0] == wire.KIND_MEMBERS:
             self._configuration.end_rescue()
@@ -115,6 +118,6 @@ class Entries:
         stats.apply_seconds.observe(seconds)
 
     def _refuse_overtaken(self) -> None:
-        """Refuse proposals of older terms that come after this term's first entry: they were overwritten."""
+        """Reject proposals from earlier terms that are pending after this term's first entry: they were overwritten."""
         for index in [index for index, pending in self.pending.items() if pending.term < self._raft.term]:
             self.pending.pop(index).settled(None)

@@ -1,8 +1,8 @@
-"""Events of consensus in the log: fixed words, in the order in which things happen, and never a flood.
+"""Consensus log events: fixed messages, listed in the order in which they occur, and rate-limited.
 
-`EVENTS` is the only list; docs/reference/log-events.md has the same events in a table. What may happen again
-and again while something is wrong is logged once and then from time to time, with how often it was left out. A new
-leader ends that, so that the next failover is logged whole.
+`EVENTS` is the authoritative list; docs/reference/log-events.md repeats it. An event that can recur during a fault is
+logged once and then periodically, with the number of suppressed occurrences. A new leader resets the limits, so that
+the next failover is logged in full.
 """
 
 from collections.abc import Callable, Mapping
@@ -15,7 +15,7 @@ _log = structlog.get_logger("strongroom.raft")
 
 
 class Event(StrEnum):
-    """What can happen, in the words of the log."""
+    """The consensus events. Each value is the log message."""
 
     NO_LEADER = "no leader heard"
     PRE_VOTE_ASKED = "pre-vote asked"
@@ -51,18 +51,18 @@ class Event(StrEnum):
 
 
 class Entry(NamedTuple):
-    """The meaning of an event, the pause before it is logged of the same peer again, and its level."""
+    """An event's description, its minimum interval per peer, and its log level."""
 
     meaning: str
     seconds: float = 0.0
     level: str = "info"
 
 
-# While there is no leader, this often.
+# Minimum interval while there is no leader.
 _LEADERLESS_SECONDS: Final = 10.0
-# A connection that comes and goes, this often for each peer.
+# Minimum interval per peer for a flapping connection.
 _FLAPPING_SECONDS: Final = 5.0
-# A machine may be away for days.
+# A machine may be down for days.
 _UNREACHED_SECONDS: Final = 60.0
 
 EVENTS: Final[Mapping[Event, Entry]] = {
@@ -99,14 +99,14 @@ EVENTS: Final[Mapping[Event, Entry]] = {
     Event.STOPPED: Entry("a failure after which nothing that this node does could be trusted", 0.0, "error"),
 }
 
-# A new leader makes these due at once, for the next failover.
+# A new leader resets the rate limit of these events, ready for the next failover.
 _OF_A_FAILOVER: Final = frozenset({
     Event.NO_LEADER, Event.PRE_VOTE_ASKED, Event.PRE_VOTE_GRANTED, Event.PRE_VOTE_REFUSED, Event.ELECTION,
 })  # fmt: skip
 
 
 class RaftEvents:
-    """Logs what happens at one node. `now` gives seconds of a clock that never goes back."""
+    """The event logger of one node. `now` returns monotonic seconds."""
 
     def __init__(self, node: str, now: Callable[[], float]) -> None:
         self._node = node
@@ -115,7 +115,7 @@ class RaftEvents:
         self._left_out: dict[tuple[Event, str], int] = {}
 
     def log(self, event: Event, **fields: Any) -> None:
-        """Log an event, unless the same was logged of the same peer a moment ago."""
+        """Log an event, unless it was recently logged for the same peer."""
         entry = EVENTS[event]
         if entry.seconds and not self._is_due(event, str(fields.get("peer", "")), entry.seconds, fields):
             return

@@ -1,19 +1,19 @@
-"""What a node does about an error that it was not made for: it stops. Going on would be guessing."""
+"""Fail-stop handling: a node stops on an unexpected error, because its state is then unknown."""
 
 from collections.abc import Callable
 
 
 class FailStop:
-    """Gives any exception inside to `fail`."""
+    """A context manager that passes any `Exception` to `fail`."""
 
     def __init__(self, fail: Callable[[BaseException], None]) -> None:
         self._fail = fail
 
     def __enter__(self) -> None:
-        """Begin."""
+        """Enter the guarded block."""
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> bool:
-        """End; only what is no `Exception` goes on."""
+        """Pass an `Exception` to `fail` and suppress it. Let any other `BaseException` propagate."""
         if isinstance(error, Exception):
             self._fail(error)
             return True

@@ -1,4 +1,4 @@
-"""Proposals of this node on their way: each is answered once, at the latest when its time is over."""
+"""This node's in-flight proposals. Each is resolved exactly once, at the latest at its deadline."""
 
 import asyncio
 from collections import deque
@@ -10,7 +10,7 @@ from strongroom_cluster.raft.core import Core
 from strongroom_cluster.raft.place import Place
 from strongroom_cluster.raft.timeouts import FULL_SECONDS
 
-# Group commit keeps one in flight; more than this is a caller that does not wait.
+# Group commit keeps one proposal in flight. Exceeding this limit means that a caller does not wait for results.
 FLIGHT_MAX: Final = 256
 
 
@@ -21,7 +21,7 @@ class _Proposal(NamedTuple):
 
 
 class Flight:
-    """The proposals that nobody knows the fate of yet, oldest first."""
+    """The unresolved proposals, oldest first."""
 
     def __init__(self, place: Place, core: Core) -> None:
         self._place = place
@@ -30,33 +30,33 @@ class Flight:
 
     @property
     def is_full(self) -> bool:
-        """Whether no more proposals are taken."""
+        """Return whether the limit of in-flight proposals is reached."""
         return len(self._proposals) >= FLIGHT_MAX
 
     def add(self, index: int, acknowledged: asyncio.Future[int]) -> None:
-        """Answer a proposal in `commit_seconds_max`, if it is not settled before."""
+        """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first."""
         self._proposals.append(_Proposal(now() + self._place.timings.commit_seconds_max, index, acknowledged))
 
     def forget_settled(self) -> None:
-        """Let go of what is answered, up to the first that is not."""
+        """Drop resolved proposals up to the first unresolved one."""
         while self._proposals and self._proposals[0].acknowledged.done():
             self._proposals.popleft()
 
     def expire(self, moment: float, *, is_full: bool) -> None:
-        """Give up what has waited too long; without space nothing is decided soon, so then that is earlier."""
+        """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
         if is_full:
             moment += self._place.timings.commit_seconds_max - FULL_SECONDS
         flight = self._proposals
         while flight and (flight[0].acknowledged.done() or flight[0].deadline <= moment):
             proposal = flight.popleft()
             if not proposal.acknowledged.done():
-                # Transactions that follow could not see this one, and it may still happen before them.
+                # Later transactions would not see this proposal, yet it may still commit before them.
                 self._place.stats.undecided += 1
                 self._core.give_up(proposal.at)
                 proposal.acknowledged.set_exception(ProposalUndecided("no majority answered in time"))
 
     def lose(self, error: type[ProposalUnknown], reason: str) -> None:
-        """Answer all: their fate will not be known here."""
+        """Fail all proposals with `error`, because this node will not learn their outcome."""
         flight, self._proposals = self._proposals, deque()
         for proposal in flight:
             if not proposal.acknowledged.done():
@@ -65,7 +65,7 @@ class Flight:
 
 
 def settle(acknowledged: asyncio.Future[int], index: int | None) -> None:
-    """Answer a proposal whose fate is known: its index, or None if it never happens."""
+    """Resolve a proposal with its index, or reject it if `index` is None because it was overwritten."""
     if acknowledged.done():
         return
     if index is None:

@@ -1,7 +1,7 @@
-"""How an `Append` fits the log of a follower. Pure.
+"""The AppendEntries consistency check on a follower. No I/O.
 
-pysyncobj truncates whatever lies behind the previous entry, matching or not; a late message then removes entries that
-were acknowledged. Here only a real conflict truncates (Raft paper, figure 2, AppendEntries, rules 3 and 4).
+pysyncobj truncates everything after the previous entry, whether it matches or not, so a delayed message can remove
+acknowledged entries. Here only a real conflict truncates (Raft paper, figure 2, AppendEntries, rules 3 and 4).
 """
 
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from strongroom_cluster.raft.messages import Append, LogEntry
 
 @dataclass(frozen=True, slots=True)
 class Corrections:
-    """The corrections of pysyncobj that a test may switch off, to see that the simulator finds what they prevent."""
+    """Fixes to pysyncobj that a test can disable, to verify that the simulator detects the bugs they prevent."""
 
     term_tagged_acks: bool = True
     truncates_conflicts_only: bool = True
@@ -23,27 +23,27 @@ ALL_CORRECTIONS: Final = Corrections()
 
 
 class OwedAck:
-    """The answer that this node owes its leader until the entries it got are on the disk here."""
+    """The AppendEntries response that is deferred until the received entries are durable."""
 
     def __init__(self) -> None:
-        self.due: tuple[str, int, int, int] | None = None  # leader, term, last entry to confirm, round
+        self.due: tuple[str, int, int, int] | None = None  # leader, term, last index to acknowledge, round
 
     def owe(self, leader: str, term: int, verified: int, number: int) -> None:
-        """Answer the newest round, and confirm all that was got in the same term."""
+        """Defer a response to the latest round, covering all entries received from this leader in this term."""
         if self.due is not None and self.due[:2] == (leader, term):
             verified = max(verified, self.due[2])
         self.due = (leader, term, verified, number)
 
     def drop(self) -> None:
-        """Owe nothing: the answer belongs to an older term."""
+        """Discard the deferred response, for example because it belongs to an earlier term."""
         self.due = None
 
 
 class Verdict(NamedTuple):
-    """What to do with an `Append`.
+    """The result of checking an `Append` against the log.
 
-    `verified` is the index up to which this log is now known to equal the leader's, None if it is not known at all;
-    then `wanted` is what the leader should send from. `entries` are the new ones, behind the previous entry given.
+    `verified` is the index up to which this log now matches the leader's. It is None if the consistency check failed;
+    `wanted` is then the index to resend from. `entries` are the new entries that follow `previous_index`.
     """
 
     verified: int | None
@@ -55,11 +55,11 @@ class Verdict(NamedTuple):
 
 
 def match(journal: RaftJournal, message: Append, *, truncates_conflicts_only: bool = True) -> Verdict:
-    """Compare a message of a leader with the log."""
+    """Check a leader's `Append` against the log."""
     previous, term, entries = message.previous_index, message.previous_term, message.entries
     base = journal.base_index
     if previous < base:
-        # What lies below the base is committed and so equal; only what lies above can be new.
+        # Entries up to the base are committed and therefore match. Only later entries can be new.
         covered = previous + len(entries)
         if covered <= base:
             return Verdict(verified=base)
@@ -82,7 +82,7 @@ def match(journal: RaftJournal, message: Append, *, truncates_conflicts_only: bo
 
 
 def _first_of_term(journal: RaftJournal, index: int) -> int:
-    """Where the entries of a conflicting term begin, so that the leader skips them in one step."""
+    """Return the first uncommitted index of a conflicting term, so that the leader can skip the term in one step."""
     term = journal.term_at(index)
     while index > journal.commit_index + 1 and journal.term_at(index - 1) == term:
         index -= 1

@@ -1,4 +1,4 @@
-"""The follower's side of the log: entries are taken from the leader, and confirmed when they are on the disk here."""
+"""The follower's side of log replication: accept entries from the leader and acknowledge them once durable."""
 
 from msgspec import structs
 
@@ -14,7 +14,7 @@ from strongroom_cluster.raft.syncobj import Library
 
 
 class Following:
-    """Follows a leader. `verified` is a term, and the index up to which this log equals the log of its leader."""
+    """The follower role. `verified` is a term and the index up to which this log matches that term's leader."""
 
     def __init__(
         self,
@@ -37,13 +37,13 @@ class Following:
         self.verified = (0, 0)
 
     def hear_leader(self, peer: str, term: int, number: int) -> bool:
-        """Whether a message is from the leader of the present term or a newer one; an older one learns the term."""
+        """Return whether to accept a leader's message, adopting a newer term. Send a stale leader the current term."""
         raft = self._raft
         if term < raft.term:
             self._place.network.send(peer, wire.Ack(raft.term, 0, is_success=False, round=number))
             return False
         if term > raft.term and not self._elections.enter(term):
-            self._elections.hear_leader()  # it cannot be followed now, but it is there
+            self._elections.hear_leader()  # the term cannot be persisted, but the leader is alive
             return False
         self._elections.hear_leader()
         if raft.leader != peer or term != raft.term or raft.is_leader:
@@ -53,18 +53,18 @@ class Following:
         return True
 
     def on_append(self, peer: str, message: wire.Append) -> None:
-        """Take entries, as far as they fit this log."""
+        """Handle AppendEntries: append the entries that pass the consistency check."""
         if not self.hear_leader(peer, message.term, message.round):
             return
         place, raft = self._place, self._raft
         message = self._restoration.admit(peer, message)
         if place.space.is_full and message.entries:
-            # They would only wait in memory; the leader sends them again.
+            # The entries would only pile up in memory. The leader resends them.
             message = structs.replace(message, entries=())
         is_strict = place.corrections.truncates_conflicts_only
         verdict = match(place.journal, message, truncates_conflicts_only=is_strict)
         if verdict.verified is None:
-            # Only what the library does for any message of a leader: take its term and follow.
+            # Do only what pysyncobj does for any message from a leader: adopt its term and follow it.
             raft.take_entries(peer, message.term)
             self._send_ack(peer, verdict.wanted, message.round, is_success=False)
             return
@@ -81,7 +81,7 @@ class Following:
         self._confirm(peer, verdict.verified, message)
 
     def on_heartbeat(self, peer: str, message: wire.Append) -> bool:
-        """Take a message without entries if it only repeats what this node has from that leader; whether it does."""
+        """Handle a heartbeat on the fast path if it carries nothing new. Return whether it was handled."""
         raft = self._raft
         if message.term != raft.term or raft.leader != peer or message.commit > raft.commit_index:
             return False
@@ -93,7 +93,7 @@ class Following:
         return True
 
     def _confirm(self, peer: str, verified: int, message: wire.Append) -> None:
-        """Heartbeats are answered at once, with what is durable; entries when they are."""
+        """Acknowledge a heartbeat immediately with the durable index, and entries once they are durable."""
         term = self._raft.term
         self.verified = max(self.verified, (term, verified))
         durable = self._place.journal.durable_index
@@ -103,7 +103,7 @@ class Following:
             self._owed.owe(peer, term, verified, message.round)
 
     def pay_ack(self) -> None:
-        """More is durable: send the answer that waited for it."""
+        """Send the deferred acknowledgment after a journal sync."""
         if self._owed.due is None:
             return
         peer, term, verified, number = self._owed.due
@@ -114,6 +114,6 @@ class Following:
             self._send_ack(peer, min(verified, durable) + 1, number)
 
     def _send_ack(self, peer: str, next_index: int, number: int, *, is_success: bool = True) -> None:
-        """Answer a message of entries: what is the same here and durable, or what to send instead."""
+        """Respond to AppendEntries with the index after the matching durable entries, or the index to resend from."""
         room = self._place.space.room
         self._place.network.send(peer, wire.Ack(self._raft.term, next_index, is_success, number, room))

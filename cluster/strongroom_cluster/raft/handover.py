@@ -1,4 +1,4 @@
-"""Giving leadership to another voter, which then need not wait until it misses this one."""
+"""Leadership transfer to another voter, which then does not have to wait for an election timeout."""
 
 from strongroom_cluster.errors import ProposalRefused
 from strongroom_cluster.raft import messages as wire
@@ -11,7 +11,7 @@ from strongroom_cluster.raft.syncobj import Library
 
 
 class Handover:
-    """The handover that is under way, if there is one; then `successor` is who takes over."""
+    """The leadership transfer in progress, if any. `successor` is its target."""
 
     def __init__(self, place: Place, raft: Library, configuration: Configuration) -> None:
         self._place = place
@@ -21,12 +21,12 @@ class Handover:
         self._began = 0.0
 
     def begin(self, target: str | None, reason: str) -> str:
-        """Choose a voter, by default the one furthest ahead; who that is. Raises ProposalRefused."""
+        """Choose and return the target, by default the most up-to-date voter. Raises ProposalRefused."""
         if not self._raft.is_settled:
             raise ProposalRefused("this node does not lead")
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
-        # Who leaves for want of space wants some.
+        # A leader that is short of disk space needs a successor with plenty.
         worst = Room.LOW if self._place.space.room is Room.PLENTY else Room.PLENTY
         able = sorted(name for name, peer in voters.items() if name in connected and peer.room <= worst)
         candidates = [name for name in able if target in {None, name}]
@@ -39,7 +39,10 @@ class Handover:
         return chosen
 
     def go_on(self, moment: float) -> None:
-        """Have the successor campaign once it has the whole log; give up if it cannot, or does not in time."""
+        """Send TimeoutNow once the target has the entire log.
+
+        Abort if it cannot take over or the transfer times out.
+        """
         successor = self.successor
         if successor is None:
             return
@@ -52,10 +55,10 @@ class Handover:
             self._place.network.send(successor, wire.TimeoutNow(self._raft.term))
 
     def end(self) -> None:
-        """Expect nobody to take over any more."""
+        """Clear the transfer in progress."""
         self.successor = None
 
     def note_lost(self) -> None:
-        """Take note of how long it took, when this node leads no more."""
+        """Record the duration of the transfer when this node loses leadership."""
         if self.successor is not None:
             self._place.stats.handover_seconds.observe(now() - self._began)

@@ -1,9 +1,10 @@
-"""Putting a received snapshot in the place of a node's store, so that a crash at any step leaves one of the two.
+"""Crash-safe installation of a received snapshot: a crash at any step leaves either the old or the new store.
 
-What takes time is done on a thread before, beside the store: the copy is received, checked and synced, copied once more
-(a store and its checkpoint must not share a file), and an empty journal is made. So the installation itself, on the
-event loop, is a few renames: an intent is written; the copy becomes a checkpoint; the live store and the journal
-follow; the intent goes. A crash before the intent leaves the old store, one after it makes the next start finish.
+The slow work runs beforehand on a thread, next to the store. The snapshot is received, verified, synced and copied (a
+store and its checkpoint must not share a file), and an empty journal is created. The installation on the event loop is
+then a few renames: write an intent file, turn the snapshot into a checkpoint, replace the live store and the journal,
+and delete the intent. A crash before the intent leaves the old store. After it, the next start completes the
+installation.
 """
 
 import asyncio
@@ -31,7 +32,7 @@ from strongroom_storage.files import sync_folder
 
 _log = structlog.get_logger("strongroom.store")
 
-# Below the store's folder: the parts of what is being received, and what was replaced until it is deleted.
+# Subdirectory of the store for the incoming snapshot, and for replaced files until they are deleted.
 DRAFT: Final = "new-snapshot"
 _CHECKPOINT: Final = "checkpoint"
 _LIVE: Final = "live"
@@ -42,7 +43,7 @@ _INTENT: Final = "installing"
 
 
 class RaftFileJournal(FileJournal):
-    """The journal of a cluster's node, below `folder`: beginning anew ends an installation."""
+    """The journal of a cluster node, under `folder`. Resetting it completes a snapshot installation."""
 
     def __init__(self, folder: Folder, *, trusted_index: int, rewrite: bool) -> None:
         self._intent = folder.path / _INTENT
@@ -50,15 +51,15 @@ class RaftFileJournal(FileJournal):
         super().__init__(folder.journal, trusted_index=trusted_index, rewrite=rewrite, create=True)
 
     def reset(self, index: int) -> None:
-        """Forget everything, then the intent: from here on the journal may hold what was acknowledged."""
+        """Swap in the empty journal, then delete the intent: from now on the journal may hold acknowledged entries."""
         self.exchange(self._draft / _JOURNAL, self._draft / _OLD_JOURNAL, index)
         self._intent.unlink()
         sync_folder(self._intent.parent)
 
     def begin_behind(self, store: LMDBBackend, index: int) -> None:
-        """On start, with a journal that ends before `index`, which the store has applied: begin anew behind the store.
+        """Reset the journal at startup if it ends before `index`, which the store has already applied.
 
-        Its checkpoint comes first: after a crash midway the next start does the same again.
+        The checkpoint is created first, so that the next start can repeat this after a crash.
         """
         folder = self._intent.parent
         if index not in checkpoints(folder):
@@ -72,9 +73,9 @@ class RaftFileJournal(FileJournal):
 
 
 def finish_installation(folder: Folder) -> None:
-    """On start: go on with an installation that a crash interrupted after its intent. Raises JournalDamaged.
+    """Complete an installation that a crash interrupted after its intent was written. Call at startup.
 
-    What was being received goes: a leader sends it again.
+    A partially received snapshot is deleted; the leader resends it. Raises JournalDamaged.
     """
     intent = folder.path / _INTENT
     if intent.exists():
@@ -96,7 +97,7 @@ def _finish(folder: Folder, intent: Path) -> None:
     journal.reset(index)
     journal.close()
     shutil.rmtree(folder.live, ignore_errors=True)
-    (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: the checkpoint is to be taken
+    (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
     sync_folder(folder.path)
     intent.unlink()
     sync_folder(folder.path)
@@ -104,7 +105,7 @@ def _finish(folder: Folder, intent: Path) -> None:
 
 
 def _place_checkpoint(folder: Path, index: int) -> None:
-    """Give the copy that was received its name as a checkpoint, unless it has it already."""
+    """Rename the received snapshot to a checkpoint, unless that is already done."""
     draft, target = folder / DRAFT, folder / f"{PREFIX}{index:020d}"
     if (draft / _CHECKPOINT / DATA_FILE).exists():
         if target.exists():
@@ -123,22 +124,22 @@ class FileSnapshots:
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
 
     def open_reader(self) -> StreamReader:
-        """The present moment."""
+        """Open a reader on the current state."""
         machine = self._machine
         moment = self._backend.moment()
         return StreamReader(moment, machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
 
     def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "FileWriter":
-        """Receive a store."""
+        """Open a writer for an incoming snapshot."""
         return FileWriter(self._folder, self._backend, self._executor, index, term, installed)
 
     def close(self) -> None:
-        """Wait for the thread."""
+        """Wait for the background thread to finish."""
         self._executor.shutdown(wait=True)
 
 
 class FileWriter:
-    """A store that is being received. Records are written on a thread, in order."""
+    """An incoming snapshot. A background thread writes its records in order."""
 
     def __init__(
         self,
@@ -162,7 +163,7 @@ class FileWriter:
         executor.submit(self._begin)
 
     def write(self, data: bytes, stored: Callable[[], None]) -> None:
-        """Take the next bytes."""
+        """Queue the next chunk and call `stored` once it is processed."""
         self.offset += len(data)
 
         def note(_storing: asyncio.Future[None]) -> None:
@@ -172,30 +173,30 @@ class FileWriter:
         asyncio.wrap_future(self._executor.submit(self._store_part, data)).add_done_callback(note)
 
     def finish(self, done: Callable[[BaseException | None], None]) -> None:
-        """Check the hash and sync, on the thread; then report."""
+        """Verify the hash and sync on the background thread, then call `done`."""
         ending = asyncio.wrap_future(self._executor.submit(self._end))
         ending.add_done_callback(lambda ended: done(ended.exception()))
 
     def install(self) -> None:
-        """Say durably that it counts, and put it in place. Resetting the journal ends it.
+        """Durably record the intent and swap the snapshot in. Resetting the journal completes the installation.
 
-        Raises StoreFull if there is no space to say so; then nothing has changed.
+        Raises StoreFull without changing anything if there is no space for the intent.
         """
         declare(self._folder / _INTENT, self.index)
         _place_checkpoint(self._folder, self.index)
         retired = self._backend.adopt(self._draft / _LIVE / DATA_FILE)
-        self._executor.submit(retired.unlink, missing_ok=True)  # takes long for a large file
+        self._executor.submit(retired.unlink, missing_ok=True)  # slow for a large file
         self._installed()
 
     def clear(self) -> None:
-        """Delete what was replaced, once the journal has begun anew."""
+        """Delete the replaced files once the journal has been reset."""
         self._executor.submit(self._clear)
 
     def close(self) -> None:
-        """Throw it away."""
+        """Discard the snapshot."""
         self._executor.submit(self._discard)
 
-    # On the thread
+    # Run on the background thread
 
     def _begin(self) -> None:
         try:
@@ -212,7 +213,7 @@ class FileWriter:
             records = self._parser.take(data)
             if records:
                 self._store.apply(records)
-        except Exception as error:  # noqa: BLE001  -- reported at the end
+        except Exception as error:  # noqa: BLE001  -- reported by `finish`
             self.failure = error
 
     def _end(self) -> None:
@@ -233,7 +234,7 @@ class FileWriter:
         self._prepare()
 
     def _prepare(self) -> None:
-        """Make all that the installation only has to rename."""
+        """Create all files in advance, so that the installation only has to rename them."""
         checkpoint, live, journal = (self._draft / name for name in (_CHECKPOINT, _LIVE, _JOURNAL))
         (checkpoint / "lock.mdb").unlink(missing_ok=True)
         live.mkdir(mode=0o700)
@@ -254,28 +255,28 @@ class FileWriter:
         shutil.rmtree(self._draft, ignore_errors=True)
         for index, path in checkpoints(self._folder).items():
             if index < self.index:
-                shutil.rmtree(path, ignore_errors=True)  # the journal does not go on from there any more
+                shutil.rmtree(path, ignore_errors=True)  # the journal no longer continues from this checkpoint
 
 
 class MemorySnapshots:
-    """Snapshots of a store in memory."""
+    """Snapshots of an in-memory store."""
 
     def __init__(self, backend: InmemBackend, machine: StateMachine) -> None:
         self._backend = backend
         self._machine = machine
 
     def open_reader(self) -> StreamReader:
-        """The present moment."""
+        """Open a reader on the current state."""
         machine = self._machine
         return StreamReader(self._backend.moment(), machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
 
     def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "MemoryWriter":
-        """Receive a store."""
+        """Open a writer for an incoming snapshot."""
         return MemoryWriter(self._backend, index, term, installed)
 
 
 class MemoryWriter:
-    """A store that is being received into memory."""
+    """An incoming snapshot that is held in memory."""
 
     def __init__(self, backend: InmemBackend, index: int, term: int, installed: Callable[[], None]) -> None:
         self.index, self.offset, self.stored = index, 0, 0
@@ -287,7 +288,7 @@ class MemoryWriter:
         self.failure: BaseException | None = None
 
     def write(self, data: bytes, stored: Callable[[], None]) -> None:
-        """Take the next bytes."""
+        """Parse the next chunk and call `stored`."""
         self.offset = self.stored = self.offset + len(data)
         try:
             self._records += self._parser.take(data)
@@ -296,19 +297,19 @@ class MemoryWriter:
         stored()
 
     def finish(self, done: Callable[[BaseException | None], None]) -> None:
-        """Check the hash."""
+        """Verify the hash, then call `done`."""
         is_right = self._parser.is_whole and (self._parser.index, self._parser.term) == (self.index, self._term)
         done(self.failure or (None if is_right else SnapshotInvalid("the snapshot is cut short")))
 
     def install(self) -> None:
-        """Replace the content."""
+        """Replace the store's content with the snapshot."""
         moment = self._backend.moment()
         self._backend.apply([*((key, None) for key, _ in moment.items()), *self._records])
         self._installed()
 
     def clear(self) -> None:
-        """Nothing is left."""
+        """Do nothing: there are no files to delete."""
 
     def close(self) -> None:
-        """Throw it away."""
+        """Discard the snapshot."""
         self._records = []

@@ -1,4 +1,4 @@
-"""Files that say durably that a store is about to be replaced, so that the next start finishes it."""
+"""Intent files: a durable record that a store is about to be replaced, so that the next start can finish the job."""
 
 import json
 from pathlib import Path
@@ -8,7 +8,7 @@ from strongroom_storage.files import is_full, replace_file, sync_folder
 
 
 def declare(intent: Path, index: int) -> None:
-    """Say durably that the state at `index` counts. Raises StoreFull; then nothing was said."""
+    """Durably record the intent to install the state at `index`. Raises StoreFull without recording anything."""
     try:
         replace_file(intent, json.dumps({"index": index}).encode())
     except OSError as error:
@@ -20,5 +20,5 @@ def declare(intent: Path, index: int) -> None:
 
 
 def declared(intent: Path) -> int:
-    """The index that was declared. Raises ValueError, KeyError, TypeError or OSError."""
+    """Return the index in an intent file. Raises ValueError, KeyError, TypeError or OSError."""
     return int(json.loads(intent.read_bytes())["index"])

@@ -1,8 +1,8 @@
-"""The log as the consensus core sees it: a list in memory, over a journal that is written and synced behind it.
+"""The Raft log as the consensus core sees it: an in-memory list, backed by a journal that is synced afterwards.
 
-Appending never waits. The driver takes what is not written (`take`), writes and syncs it, on a thread if the disk is
-slow (`write`), and reports it (`written`); until then `durable_index` stays behind, and nothing may be acknowledged.
-The names in camel case are the interface that pysyncobj calls.
+Appending never blocks. The driver collects the unwritten entries (`take`), writes and syncs them, on a thread if the
+disk is slow (`write`), and reports completion (`written`). Until then `durable_index` lags, and those entries must not
+be acknowledged. The camel-case methods are the interface that pysyncobj calls.
 """
 
 from collections.abc import Iterator
@@ -14,8 +14,8 @@ from strongroom_cluster.raft.ballot import Ballot
 from strongroom_cluster.raft.mark import Acknowledged, End, Mark, MemoryMark
 from strongroom_cluster.raft.messages import KIND_MEMBERS, KIND_NOTHING, KIND_RESTORE, LogEntry
 
-# What stays in memory for followers that are a little behind; those further behind get a snapshot. 10,000 entries is
-# Vault's default for `trailing_logs`.
+# Entries retained in memory for slightly lagging followers; those further behind get a snapshot. 10,000 is Vault's
+# default for `trailing_logs`.
 TRAILING_ENTRIES: Final = 10_000
 TRAILING_BYTES: Final = 64 << 20
 
@@ -26,61 +26,61 @@ _ADVICE: Final = (
 )
 
 
-# In the place of a vote that this node may have given and does not know. No node has this name.
+# Placeholder for a vote that this node may have cast but has no record of. No node has this ID.
 _SPENT: Final = "?"
 
 
 class LogDiverged(ClusterError):
-    """Consensus asked for something that would lose what was committed. The node must stop."""
+    """An operation would lose committed entries. The node must stop."""
 
 
 class Storage(Protocol):
-    """The durable log below. Its methods never run beside each other, but may run on another thread."""
+    """The underlying durable log. Its methods never run concurrently, but may run on another thread."""
 
     @property
     def first_index(self) -> int:
-        """Index of the oldest entry held, or of the next one if there is none."""
+        """Return the index of the oldest entry, or of the next entry if the log is empty."""
         ...
 
     @property
     def last_index(self) -> int:
-        """Index of the newest entry, or the one before the next."""
+        """Return the index of the last entry, or the index before the next entry if the log is empty."""
         ...
 
     def append(self, index: int, term: int, data: bytes) -> None:
-        """Queue an entry for the next sync. Raises JournalFull, and then what was queued before is synced."""
+        """Queue an entry for the next sync. If this raises JournalFull, the entries queued earlier are synced."""
         ...
 
     def truncate_after(self, index: int) -> None:
-        """Forget all entries above `index`, durably."""
+        """Durably delete all entries after `index`."""
         ...
 
     def reset(self, index: int) -> None:
-        """Forget everything; the next entry is `index` + 1."""
+        """Delete all entries. The next entry has index `index` + 1."""
         ...
 
     def sync(self) -> None:
-        """Make everything appended durable. Raises JournalFull, and then nothing of it is in the log."""
+        """Make all appended entries durable. If this raises JournalFull, none of them is in the log."""
         ...
 
     def replay(self, after: int) -> Iterator[Entry]:
-        """The entries above `after`, in order."""
+        """Iterate over the entries after index `after`, in order."""
         ...
 
     def close(self) -> None:
-        """Release the files."""
+        """Close the files."""
         ...
 
 
 class Write(NamedTuple):
-    """Work for the disk: entries to append, or the index above which to forget, in order."""
+    """A batch of ordered journal steps. Each is an entry to append or an index to truncate after."""
 
     steps: list[LogEntry | int]
     last_index: int
 
 
 class RaftJournal:
-    """The log of one node. `base` is (index, term) of what the state machine holds already."""
+    """One node's Raft log. `base` is the (index, term) of the last entry that the state machine has applied."""
 
     def __init__(
         self,
@@ -98,12 +98,12 @@ class RaftJournal:
         self._entries: list[LogEntry] = []
         self._bytes = 0
         self._members: list[tuple[int, bytes]] = []
-        # Restores that are not applied yet: their index, and the stage that they name.
+        # Unapplied restore entries: their index and stage ID.
         self.restores: list[tuple[int, bytes]] = []
         self._steps: list[LogEntry | int] = []
-        self._undone: list[LogEntry | int] = []  # what the last write had no space for
+        self._undone: list[LogEntry | int] = []  # steps that the last write had no space for
         self._writing_last = -1
-        self.is_full = False  # whether the last write had no space for all
+        self.is_full = False  # whether the last write ran out of space
         self.commit_index = base[0]
         self._load(base)
         self.durable_index = self.last_index
@@ -127,53 +127,53 @@ class RaftJournal:
             self.restored_at(applied[-1])
 
     def _distrust_vote(self, term: int) -> None:
-        """A vote from before `term` is an old one if this node was in `term`: what it voted there, nobody knows."""
+        """Treat the vote in `term` as already cast if the ballot is older than a term that this node has been in."""
         if self._term < term:
             self.setCurrentTerm(term, _SPENT)
 
-    # What the core asks
+    # Interface for the core
 
     @property
     def base_index(self) -> int:
-        """Index of the oldest entry in memory: later ones can be sent."""
+        """Return the index of the oldest entry in memory. Only later entries can be replicated."""
         return self._entries[0][1]
 
     @property
     def last_index(self) -> int:
-        """Index of the newest entry."""
+        """Return the index of the last entry."""
         return self._entries[-1][1]
 
     @property
     def last_term(self) -> int:
-        """Term of the newest entry."""
+        """Return the term of the last entry."""
         return self._entries[-1][2]
 
     @property
     def end(self) -> End:
-        """Where the log ends."""
+        """Return the term and index of the last entry."""
         return End(self.last_term, self.last_index)
 
     @property
     def is_dirty(self) -> bool:
-        """Whether something waits for `take`."""
+        """Return whether there are unwritten steps for `take`."""
         return bool(self._steps)
 
     @property
     def is_writing(self) -> bool:
-        """Whether something was taken and not reported."""
+        """Return whether a write has been taken but not yet reported as `written`."""
         return self._writing_last >= 0
 
     def term_at(self, index: int) -> int | None:
-        """Term of an entry in memory, None if it is not there."""
+        """Return the term of an entry, or None if the entry is not in memory."""
         at = index - self._entries[0][1]
         return self._entries[at][2] if 0 <= at < len(self._entries) else None
 
     def entry_at(self, index: int) -> LogEntry:
-        """An entry in memory."""
+        """Return an entry, which must be in memory."""
         return self._entries[index - self._entries[0][1]]
 
     def entries_from(self, index: int, bytes_max: int, entries_max: int) -> tuple[LogEntry, ...]:
-        """The entries from `index` on: one at least if there is one, then as many as fit."""
+        """Return the entries from `index` that fit the limits. The first entry may exceed `bytes_max`."""
         at = index - self._entries[0][1]
         found: list[LogEntry] = []
         size = 0
@@ -186,16 +186,16 @@ class RaftJournal:
 
     @property
     def newest_members(self) -> tuple[int, bytes] | None:
-        """The newest configuration in the log, encoded, with its index; None if the log in memory has none."""
+        """Return the index and encoding of the latest configuration, or None if the in-memory log has none."""
         return self._members[-1] if self._members else None
 
     @property
     def members_index(self) -> int:
-        """Index of the newest configuration in the log, 0 if there is none."""
+        """Return the index of the latest configuration in the log, or 0 if there is none."""
         return self._members[-1][0] if self._members else 0
 
     def trim(self, applied_index: int) -> None:
-        """Let go of memory for applied entries that no follower should need."""
+        """Evict applied entries that no follower should need from memory."""
         if len(self._entries) < 2 * self._trailing_entries and self._bytes < 2 * TRAILING_BYTES:
             return
         at, size = 0, self._bytes
@@ -206,12 +206,15 @@ class RaftJournal:
         self.deleteEntriesTo(at)
 
     def restored_at(self, index: int) -> None:
-        """The restore at an index is applied. What comes before leads elsewhere: followers get no entry of it."""
+        """Evict the entries before an applied restore.
+
+        They lead to a different state, so followers must not get them.
+        """
         self.restores = [pair for pair in self.restores if pair[0] > index]
         self.deleteEntriesTo(index - self.base_index)
 
     def restart_at(self, index: int, term: int) -> None:
-        """Begin anew behind a snapshot that is durable. Only while nothing is being written."""
+        """Reset the log to continue after a durable snapshot. No write may be in progress."""
         if self.is_writing:
             raise LogDiverged("the journal cannot begin anew while it is written")
         self._steps.clear()
@@ -225,7 +228,7 @@ class RaftJournal:
         self.commit_index = self.durable_index = index
 
     def forget_unwritten(self) -> None:
-        """Let go of what is neither on the disk nor known to be committed, as if it had never come."""
+        """Discard the entries that are neither durable nor known to be committed."""
         keep = max(self.durable_index, self.commit_index)
         if self.last_index > keep >= self.base_index:
             self.deleteEntriesFrom(keep + 1 - self.base_index)
@@ -233,18 +236,18 @@ class RaftJournal:
     # Writing
 
     def take(self) -> Write:
-        """What is not written yet. `written` must follow before the next one."""
+        """Return the unwritten steps. Call `written` before calling this again."""
         steps, self._steps = self._steps, []
         self._writing_last = self.last_index
         return Write(steps, self.last_index)
 
     def write(self, work: Write) -> None:
-        """Carry it out and sync, as far as there is space. May run on another thread.
+        """Write and sync the steps for which there is space. May run on another thread.
 
-        After an OSError the journal must not be used any more.
+        The journal must not be used after an OSError.
         """
         storage, steps = self._storage, work.steps
-        done = 0  # what is durable of the steps
+        done = 0  # number of durable steps
         try:
             for position, step in enumerate(steps):
                 if isinstance(step, int):
@@ -266,9 +269,9 @@ class RaftJournal:
             self.acknowledged.add(End(newest[2], newest[1]))
 
     def written(self) -> None:
-        """Take note that what was taken is durable, except what has been truncated meanwhile, or had no space.
+        """Mark the taken entries as durable, except those truncated in the meantime or left unwritten by a full disk.
 
-        What had none is to be taken again, before all that came after it.
+        Unwritten steps are requeued ahead of all later ones.
         """
         undone, self._undone = self._undone, []
         self.is_full = bool(undone)
@@ -284,7 +287,7 @@ class RaftJournal:
             self.acknowledged.look(End(self.entry_at(self.durable_index)[2], self.durable_index))
 
     def _queue(self, step: LogEntry | int) -> None:
-        """Have a step carried out after those that wait; entries that it truncates need not be written."""
+        """Queue a step. A truncation also drops the queued entries that it would delete."""
         if isinstance(step, int):
             while self._steps and not isinstance(last := self._steps[-1], int) and last[1] > step:
                 self._steps.pop()
@@ -298,7 +301,7 @@ class RaftJournal:
         elif entry[0][0] == KIND_RESTORE:
             self.restores.append((entry[1], entry[0][1:]))
 
-    # What pysyncobj asks
+    # Interface for pysyncobj
 
     def add(self, command: bytes, idx: int, term: int) -> None:
         """Append an entry."""
@@ -309,7 +312,7 @@ class RaftJournal:
         self._queue(entry)
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
-        """Truncate at a position. Raises LogDiverged at or below the commit index: that would lose what is promised."""
+        """Truncate the log at a list position. Raises LogDiverged if that would delete a committed entry."""
         index = self._entries[entryFrom][1]
         if index <= self.commit_index or entryFrom == 0:
             raise LogDiverged(f"a leader overwrites entry {index}, but all up to {self.commit_index} is committed")
@@ -324,14 +327,14 @@ class RaftJournal:
         self._queue(index - 1)
 
     def deleteEntriesTo(self, entryTo: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
-        """Let go of the oldest entries in memory; the files are the checkpointer's business."""
+        """Evict the oldest entries from memory. The checkpointer compacts the files."""
         self._bytes -= sum(len(entry[0]) for entry in self._entries[:entryTo])
         del self._entries[:entryTo]
         keep = [pair for pair in self._members if pair[0] <= self.commit_index][-1:]
         self._members = keep + [pair for pair in self._members if pair[0] > self.commit_index]
 
     def clear(self) -> None:
-        """Refuse: only a snapshot may replace the log, and it does so through `restart_at`."""
+        """Raise LogDiverged: only a snapshot may replace the log, through `restart_at`."""
         raise LogDiverged("the log was to be cleared")
 
     @overload
@@ -341,43 +344,43 @@ class RaftJournal:
     def __getitem__(self, item: slice) -> list[LogEntry]: ...
 
     def __getitem__(self, item: int | slice) -> LogEntry | list[LogEntry]:
-        """Entries by their position in memory."""
+        """Return entries by their position in memory."""
         return self._entries[item]
 
     def __len__(self) -> int:
-        """How many are in memory."""
+        """Return the number of entries in memory."""
         return len(self._entries)
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
-        """Remember it for the guard; it is not durable, as Raft does not need it to be."""
+        """Record the commit index for the truncation guard. Raft does not require it to be durable."""
         self.commit_index = max(self.commit_index, raftCommitIndex)
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802  -- pysyncobj's name
-        """What the state machine has applied is committed; more is learned from the leader."""
+        """Return the commit index. It starts at the applied index and advances as the leader reports more."""
         return self.commit_index
 
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:  # noqa: N802, N803  -- pysyncobj's name
-        """Make term and vote durable before anything that rests on them leaves the node. Raises JournalFull."""
+        """Persist the term and vote before any message that depends on them is sent. Raises JournalFull."""
         if (term, votedForNodeId) != (self._term, self._vote):
             self._ballot.save(term, votedForNodeId)
             self.acknowledged.save_term(term)
             self._term, self._vote = term, votedForNodeId
 
     def getCurrentTerm(self) -> int:  # noqa: N802  -- pysyncobj's name
-        """The newest term this node has seen."""
+        """Return the latest term that this node has seen."""
         return self._term
 
     def getVotedForNodeId(self) -> str | None:  # noqa: N802  -- pysyncobj's name
-        """Whom this node voted for in that term."""
+        """Return the candidate that this node voted for in the current term."""
         return self._vote
 
     def onOneSecondTimer(self) -> None:  # noqa: N802  -- pysyncobj's name
-        """Nothing is due."""
+        """Do nothing: this journal has no periodic work."""
 
     def _destroy(self) -> None:
         self.close()
 
     def close(self) -> None:
-        """Release the files. Idempotent."""
+        """Close the files. Idempotent."""
         self._storage.close()
         self.acknowledged.close()

@@ -1,8 +1,8 @@
-"""How far this node knew its log to be committed, kept for the day on which its store has to be built anew.
+"""A persisted lower bound of the commit index, used when the store has to be rebuilt.
 
-A store that a power cut left unusable is built from the last checkpoint and the journal. Which entries of the journal
-are committed a leader will say; but to be unsealed a node needs the newest keys, and to hear a leader a certificate
-that the others trust. So whenever a change of what either rests on is applied, its index is made durable here.
+After a power failure, an unusable store is rebuilt from the last checkpoint and the journal. Normally the leader
+reports which entries are committed. But a node needs the latest keys to unseal, and a trusted certificate to reach the
+leader. So whenever an applied entry changes the keys or the CAs, its index is persisted here.
 """
 
 from pathlib import Path
@@ -19,13 +19,13 @@ _CRC_BYTES: Final = 4
 
 
 def save_known(folder: Path, index: int) -> None:
-    """Say durably that everything up to `index` is committed."""
+    """Durably record that all entries up to `index` are committed."""
     body = codec.pack([_FORMAT, index])
     replace_file(folder / NAME, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
 
 
 def load_known(folder: Path) -> int:
-    """What was said last, 0 if nothing was or it cannot be read: less is known then, and nothing is wrong."""
+    """Return the saved commit index, or 0 if the file is missing or corrupt. A lower bound of 0 is always safe."""
     try:
         content = (folder / NAME).read_bytes()
         body = content[_CRC_BYTES:]

@@ -1,4 +1,4 @@
-"""The ordered log of a cluster: drives the consensus core on one event loop."""
+"""A cluster's ordered log: the driver of the consensus core on one event loop."""
 
 import asyncio
 import sys
@@ -25,13 +25,13 @@ _log = structlog.get_logger("strongroom.raft")
 
 
 class RaftLog:
-    """`OrderedLog` of several nodes. `on_failure` is called once if this node must stop.
+    """The Raft implementation of `OrderedLog`. `on_failure` is called once if this node must stop.
 
-    `free_bytes` says how much of the disk is free. Most members only pass on what a part knows: they are all that the
-    layers above may ask.
+    `free_bytes` returns the free disk space. Most members only delegate to a component; they form the entire interface
+    for the layers above.
     """
 
-    is_behind = False  # others learn that an entry is committed after it is applied here
+    is_behind = False  # followers learn that an entry is committed after the leader has applied it
 
     def __init__(
         self,
@@ -57,94 +57,94 @@ class RaftLog:
         self._watchers = Watchers()
         self._writer = JournalWriter(place, self.core)
 
-    # The port
+    # The `OrderedLog` interface
 
     @property
     def is_active(self) -> bool:
-        """Whether this node leads, has applied all of earlier terms, and is not handing over."""
+        """Return whether this node is leader, has applied all earlier terms, and is not transferring leadership."""
         return self._is_running and self.core.may_propose
 
     @property
     def lead(self) -> int:
-        """The term in which this node is active, 0 if it is not."""
+        """Return the term in which this node is active, or 0 if it is not active."""
         return self.core.raft.term if self.is_active else 0
 
     @property
     def followed(self) -> int:
-        """The term of the known leader, if it signs what it writes for other nodes (`traces.py`); else 0."""
+        """Return the known leader's term if that leader signs its writes for other nodes (`traces.py`), else 0."""
         return self.core.raft.term if self.core.raft.leader and self.members.format >= SIGNING else 0
 
     @property
     def is_full(self) -> bool:
-        """Whether this node leads and commands are refused for want of space, here or on too many others."""
+        """Return whether this leader rejects commands for lack of disk space, locally or on too many followers."""
         return self.core.lacks_space
 
     @property
     def is_stuck(self) -> bool:
-        """Whether this node follows and has no space for what is committed."""
+        """Return whether this node is a follower with no disk space for committed entries."""
         return self.core.space.is_full and not self.core.raft.is_leader
 
     @property
     def state(self) -> Leadership:
-        """What this node may do."""
+        """Return this node's leadership state."""
         return self._watchers.state
 
     @property
     def applied_index(self) -> int:
-        """Index of the last entry applied here."""
+        """Return the index of the last entry applied on this node."""
         return self.core.raft.applied_index
 
     @property
     def members(self) -> Members:
-        """The members, as far as this node knows."""
+        """Return this node's current configuration."""
         return self.core.configuration.members
 
     @property
     def is_excluded(self) -> bool:
-        """Whether a majority of the other voters say that this node is no member; they may take it back."""
+        """Return whether a majority of the other voters report that this node is not a member. This can revert."""
         return self.core.configuration.is_excluded
 
     @property
     def lacks_acknowledged(self) -> bool:
-        """Whether the disk lost entries that this node had acknowledged, and no leader has sent them yet."""
+        """Return whether the disk lost acknowledged entries that no leader has resent yet."""
         return self._journal.acknowledged.is_missing
 
     @property
     def members_index(self) -> int:
-        """Index of the entry that the members are from, 0 if it is not in the log any more."""
+        """Return the index of the current configuration entry, or 0 if it is no longer in the log."""
         return self._journal.members_index
 
     @property
     def last_index(self) -> int:
-        """Index of the newest entry in the log."""
+        """Return the index of the last log entry."""
         return self._journal.last_index
 
     @property
     def is_restored(self) -> bool:
-        """Whether a restored snapshot took the store's place when it was last replaced, not another member's state."""
+        """Return whether the store was last replaced by a restore, rather than by a leader's snapshot."""
         return self._machine.is_restored
 
     @property
     def era(self) -> int:
-        """How often the whole state was replaced here."""
+        """Return the number of times that this node's entire state was replaced."""
         return self._machine.era
 
     def peers(self) -> list[PeerStatus]:
-        """What this node sees of the members; only a leader sees others than itself."""
+        """Return the status of the members. Only a leader reports nodes other than itself."""
         return self.core.configuration.peers()
 
     @property
     def leader(self) -> str | None:
-        """Id of the active node, as far as this node knows."""
+        """Return the ID of the leader that this node knows of."""
         return self.core.raft.leader
 
     @property
     def may_judge(self) -> bool:
-        """Whether this node leads, or hears a leader. Else who is a stranger to it may be a member it has not met."""
+        """Return whether this node is leader or hears from one. Otherwise an unknown peer may be a new member."""
         return self.core.raft.is_leader or self.core.elections.is_following
 
     async def start(self) -> None:
-        """Take part. What is committed is applied as soon as a leader says what that is. Idempotent."""
+        """Start participating. Entries are applied once a leader reports them as committed. Idempotent."""
         if not self._is_running:
             self._loop = asyncio.get_running_loop()
             self._is_running = True
@@ -157,19 +157,19 @@ class RaftLog:
         listener(self.state)
 
     def watch_leader(self, listener: Callable[[str | None], None]) -> None:
-        """Call `listener` with the leader's id, None for none, whenever another one is known."""
+        """Call `listener` with the leader's ID, or None if there is no leader, whenever it changes."""
         self._watchers.on_leader.append(listener)
 
     def after_apply(self, listener: Callable[[int], None]) -> None:
-        """Call `listener` with the applied index after it grew, for housekeeping."""
+        """Call `listener` with the applied index whenever it advances, for housekeeping."""
         self._watchers.on_applied.append(listener)
 
     def when_full(self, listener: Callable[[], None]) -> None:
-        """Call `listener` when there is no space any more: what waits to be proposed had better not wait for it."""
+        """Call `listener` when disk space runs out, so that queued proposals can fail instead of waiting."""
         self._watchers.on_full.append(listener)
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
-        """Append a command; see `OrderedLog`. Unknown after `commit_seconds_max`."""
+        """Append a command; see `OrderedLog`. The outcome is reported as unknown after `commit_seconds_max`."""
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self._flight.is_full or not self._is_running:
             self.stats.refused += 1
@@ -192,9 +192,9 @@ class RaftLog:
         return acknowledged
 
     async def read_index(self) -> int:
-        """An index that is applied here and not older than anything acknowledged before the call.
+        """Return a locally applied index that covers every write acknowledged before the call.
 
-        Raises ProposalRefused if this node cannot know. All who ask in one pass of the event loop share one question.
+        Raises ProposalRefused if no read index is available. All calls in one event loop iteration share one request.
         """
         if not self._is_running:
             raise ProposalRefused("the log is not running")
@@ -206,10 +206,10 @@ class RaftLog:
         return index
 
     def confirm(self, term: int) -> "asyncio.Future[int | None] | None":
-        """Begin to prove that from the start of `term` until now nobody but this node was active.
+        """Start verifying that no other node has been active since the start of `term`.
 
-        Then all that was ever acknowledged is applied here. The future gives None if that cannot be proved; no future:
-        it is certain. As with `read_index` one question is for all.
+        If so, every acknowledged write is applied on this node. Return None if that is already certain. Otherwise
+        return a future, which resolves to None if verification fails. Calls are batched as in `read_index`.
         """
         if not (self._is_running and self.core.raft.is_leader and self.core.raft.term == term):
             refused: asyncio.Future[int | None] = self._loop.create_future()
@@ -218,17 +218,17 @@ class RaftLog:
         return None if self.core.is_sole_leader else self._questions.ask()
 
     async def next_change(self, seconds: float) -> None:
-        """Wait until another node leads or this one's state changes, at most so long."""
+        """Wait up to `seconds` for the leader or this node's state to change."""
         await self._watchers.next_change(seconds)
 
     async def until_applied(self, index: int, seconds: float) -> bool:
-        """Wait until this node has applied `index`, at most so long; whether it has."""
+        """Wait up to `seconds` for this node to apply `index`, and return whether it has."""
         if self.core.raft.applied_index < index:
             await self._watchers.next_applied(index, seconds)
         return self.core.raft.applied_index >= index
 
     async def stop(self) -> None:
-        """Hand leadership over, let the disk finish, and take no part until `start`. Idempotent."""
+        """Transfer leadership, finish the journal write, and stop participating until `start`. Idempotent."""
         if not self._is_running:
             return
         await self.hand_over()
@@ -242,14 +242,14 @@ class RaftLog:
         self._watchers.change(Leadership.FAILED if self.core.failure is not None else Leadership.STANDBY)
 
     async def close(self) -> None:
-        """Stop, and release what is held. Idempotent."""
+        """Stop and release all resources. Idempotent."""
         await self.stop()
         self._writer.close()
 
     # Members and leadership
 
     async def change_members(self, change: Callable[[Members], Members]) -> int:
-        """Apply `change` to the members; the index once that is committed.
+        """Apply `change` to the configuration and return the entry's index once it is committed.
 
         Raises ChangeRefused, ProposalRefused, or ProposalUnknown after `commit_seconds_max`.
         """
@@ -259,10 +259,10 @@ class RaftLog:
         return await acknowledged
 
     async def restore(self, stage: bytes) -> int:
-        """Put a staged state in the place of everything, on every node; the index at which it counts.
+        """Replace the state on every node with a staged state, and return the index of the restore entry.
 
-        Until a majority has it everything goes on. Raises ProposalRefused, and then nothing has changed;
-        ProposalUnknown if no majority said in time whether it did.
+        The cluster operates normally until a majority has staged the state. Raises ProposalRefused if nothing changed,
+        or ProposalUnknown if no majority acknowledged the entry in time.
         """
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
@@ -277,7 +277,7 @@ class RaftLog:
         return await acknowledged
 
     def is_caught_up(self, node: str, lag_entries_max: int = 0) -> bool:
-        """Whether a node has all but `lag_entries_max` entries; only known to the leader."""
+        """Return whether a node lags by at most `lag_entries_max` entries. Always False except on the leader."""
         progress = self.core.configuration.progress.get(node)
         return (
             self.core.raft.is_leader
@@ -286,7 +286,7 @@ class RaftLog:
         )
 
     async def hand_over(self, target: str | None = None) -> bool:
-        """Give leadership to a voter; whether this node does not lead any more."""
+        """Transfer leadership to a voter and return whether this node is no longer leader."""
         try:
             self.core.transfer(target)
         except ProposalRefused:
@@ -300,21 +300,21 @@ class RaftLog:
     # Called by the transport
 
     def receive(self, peer: str, message: Message) -> None:
-        """Pass a message on."""
+        """Pass a message to the core."""
         if self._is_running:
             self._questions.close()
             self.core.receive(peer, message)
 
     def connected(self, peer: str, reads: int) -> None:
-        """Pass it on."""
+        """Report a new connection to the core."""
         self.core.connected(peer, reads)
 
     def disconnected(self, peer: str) -> None:
-        """Pass it on."""
+        """Report a lost connection to the core."""
         self.core.disconnected(peer)
 
     def unreached(self, peer: str, address: str, reason: str) -> None:
-        """Pass it on."""
+        """Report an unreachable peer to the core."""
         self.core.unreached(peer, address, reason)
 
     # Driving
@@ -322,8 +322,8 @@ class RaftLog:
     def _wake(self) -> None:
         if not self._is_woken and self._is_running:
             self._is_woken = True
-            # Not in the next pass of the loop but in the one after: requests that came during this one are answered
-            # first, and do not wait while a large command is applied.
+            # Skip one loop iteration, so that requests that arrived during this one are handled first and do not wait
+            # while a large command is applied.
             self._loop.call_soon(self._loop.call_soon, self._pump)
 
     def _tick(self) -> None:
@@ -342,7 +342,7 @@ class RaftLog:
     def _look_at_disk(self) -> None:
         try:
             self.core.note_free(self._free_bytes())
-        except OSError as error:  # whether the disk can still be written, writing will show
+        except OSError as error:  # the next write will show whether the disk still works
             _log.warning("disk does not say how much is free", node=self.core.name, error=str(error))
 
     def _pump(self) -> None:

@@ -1,4 +1,4 @@
-"""The state machine as consensus sees it: entries of four kinds, over the store."""
+"""The Raft state machine: applies the four kinds of log entries to the store."""
 
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -12,31 +12,31 @@ from strongroom_cluster.raft.progress import SnapshotReader
 
 
 class Snapshots(Protocol):
-    """Makes and takes copies of the store."""
+    """Creates and receives snapshots of the store."""
 
     def open_reader(self) -> SnapshotReader:
-        """The present moment of the store."""
+        """Open a reader on the current state."""
         ...
 
     def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> SnapshotWriter:
-        """Get ready for a copy; `installed` is called when it has taken the store's place."""
+        """Open a writer for an incoming snapshot. `installed` is called once the snapshot has replaced the store."""
         ...
 
 
 class InstallableStages(Stages, Protocol):
-    """Staged states that can take the store's place."""
+    """Staged states that can replace the store."""
 
     def install(self, stage: bytes, index: int, term: int) -> None:
-        """Put a state in the place of everything, as the effect of the entry at `index`."""
+        """Replace the store with a staged state, as the effect of the entry at `index`."""
         ...
 
 
 class RaftMachine:
-    """Applies commands and configurations to the store, and knows its snapshots.
+    """Applies commands and configurations to the store, and provides its snapshots.
 
-    `on_replaced` are called after the whole store was replaced, by a restored snapshot or by a leader's. `era` counts
-    that: what was read in one era must not be written, or sent together with what is read, in another. `is_restored`
-    says that it was a snapshot the last time.
+    The `on_replaced` callbacks run after a restore or a leader's snapshot has replaced the entire store. `era` counts
+    these replacements: data read in one era must not be written in another, or sent together with data read in another.
+    `is_restored` is true if the last replacement was a restore.
     """
 
     def __init__(self, machine: StateMachine, snapshots: Snapshots, stages: InstallableStages) -> None:
@@ -50,20 +50,20 @@ class RaftMachine:
 
     @property
     def applied_index(self) -> int:
-        """Index of the last entry applied."""
+        """Return the index of the last applied entry."""
         return self.machine.applied_index
 
     @property
     def applied_term(self) -> int:
-        """Term of that entry."""
+        """Return the term of the last applied entry."""
         return self.machine.applied_term
 
     def members(self) -> bytes | None:
-        """The newest configuration applied."""
+        """Return the latest applied configuration."""
         return self.machine.backend.get(MEMBERS_KEY)
 
     def apply(self, index: int, term: int, kind: int, payload: bytes) -> None:
-        """Carry out an entry. Raises CommandInvalid, and then nothing happened."""
+        """Apply an entry. Raises CommandInvalid without changing anything."""
         if kind == KIND_COMMAND:
             self.machine.apply(index, term, payload)
         elif kind == KIND_MEMBERS:
@@ -77,11 +77,11 @@ class RaftMachine:
             raise CommandInvalid(f"entry {index} is of kind {kind}, which this program does not know")
 
     def open_snapshot(self) -> SnapshotReader:
-        """The present state, to be read while it changes."""
+        """Open a snapshot of the current state that can be read while the store changes."""
         return self._snapshots.open_reader()
 
     def begin_snapshot(self, index: int, term: int) -> SnapshotWriter:
-        """Get ready to receive the state at an index."""
+        """Prepare to receive the snapshot at `index`."""
         return self._snapshots.open_writer(index, term, lambda: self._installed(is_restored=False))
 
     def _restore(self, index: int, term: int, stage: bytes) -> None:

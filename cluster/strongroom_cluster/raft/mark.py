@@ -1,8 +1,8 @@
-"""How far a node has acknowledged, kept apart from its journal: so a journal that lost its end is known as such.
+"""The watermark of acknowledged entries, stored outside the journal so that a lost log tail can be detected.
 
-A disk may say that it synced and lose what it had, a file may be deleted, a folder may come from an older copy. What is
-left then looks like the log of a node that never had more, and that node would help to elect a leader without entries
-that were acknowledged to clients. See `docs/adr/0018-acknowledged.md`.
+A disk may lose data that it reported as synced, a file may be deleted, or a directory may be restored from an old
+backup. The remaining log looks valid, so the node could help elect a leader that lacks entries acknowledged to clients.
+See `docs/adr/0018-acknowledged.md`.
 """
 
 import os
@@ -23,12 +23,12 @@ _FORMAT: Final = 1
 _FIELDS: Final = Struct(">IQQ")  # format, term, index
 _CRC: Final = Struct(">I")
 _RECORD_BYTES: Final = _FIELDS.size + _CRC.size
-# Each record has a sector of its own, which disks write whole or not at all.
+# Each record has its own sector, which disks write atomically.
 _SECTOR_BYTES: Final = 512
 
 
 class End(NamedTuple):
-    """The end of a log. They compare as logs do in an election: the higher is the newer one."""
+    """The term and index of a log's last entry. As in an election, the greater value is more up-to-date."""
 
     term: int
     last_index: int
@@ -38,30 +38,30 @@ NOWHERE: Final = End(0, 0)
 
 
 class Mark(Protocol):
-    """What a node said last. `end` and `term` are written apart, so that two threads may do it."""
+    """Storage for the watermark. `end` and `term` are written separately, so two threads can save them."""
 
     def load(self) -> tuple[End, int]:
-        """The newest entry that the journal held durably, and the newest term that the ballot held."""
+        """Return the last durable journal entry and the latest ballot term that were recorded."""
         ...
 
     def save_end(self, end: End, *, is_synced: bool = False) -> None:
-        """The journal holds `end`. The death of the process does not undo it; with `is_synced` a power cut neither."""
+        """Record that the journal holds `end`. This survives a process crash, and with `is_synced` a power failure."""
         ...
 
     def save_term(self, term: int) -> None:
-        """The ballot holds `term`."""
+        """Record that the ballot holds `term`."""
         ...
 
     def close(self) -> None:
-        """Release the file. Idempotent."""
+        """Close the file. Idempotent."""
         ...
 
 
 class MemoryMark:
-    """A mark that is as old as the process: for journals that are not kept either."""
+    """A watermark that is not persisted, for in-memory journals."""
 
     def load(self) -> tuple[End, int]:
-        """Nothing was said."""
+        """Return an empty watermark."""
         return NOWHERE, 0
 
     def save_end(self, end: End, *, is_synced: bool = False) -> None:
@@ -75,9 +75,9 @@ class MemoryMark:
 
 
 class Acknowledged:
-    """The newest entry that a node may have acknowledged, and whether its log ends before it (`is_missing`).
+    """The last entry that a node may have acknowledged, and whether its log ends before that entry (`is_missing`).
 
-    While something is missing the mark stays where it is, and the node has no say in elections.
+    While entries are missing, the watermark is not lowered and the node neither votes nor campaigns.
     """
 
     def __init__(self, mark: Mark, end: End) -> None:
@@ -87,44 +87,45 @@ class Acknowledged:
         self.add(end)
 
     def add(self, end: End) -> None:
-        """The log is durable up to `end`: from here on others may know."""
+        """Raise the watermark to `end`, which is durable and may now be acknowledged."""
         if end > self.newest:
             self._say(end)
 
     def cut(self, index: int) -> None:
-        """What follows `index` is about to go, because a leader has other entries there: it was never committed.
+        """Clear the watermark before conflicting, uncommitted entries after `index` are truncated.
 
-        That is said first, and synced: a power cut in between must not leave a mark without its entry.
+        The change is synced first: a power failure in between must not leave a watermark without its entry.
         """
         if self.newest.last_index > index and not self.is_missing:
             self._say(NOWHERE, is_synced=True)
 
     def restart(self, end: End) -> None:
-        """The log begins anew at `end`, with the state of a leader that stands for what came before."""
+        """Update the watermark after a leader's snapshot has reset the log to `end`."""
         if end > self.newest or not self.is_missing:
             self._say(end)
         self.look(end)
 
     def look(self, end: End) -> None:
-        """The log ends at `end` now. It is whole when it ends as new as it did: a later leader's entry will do too.
+        """Clear `is_missing` once the log's `end` is at least as up-to-date as the watermark.
 
-        What was acknowledged and committed is before that in the log of every leader; what was not is nobody's.
+        An entry from a later leader also qualifies. By Leader Completeness, every committed entry precedes it, and
+        uncommitted entries may be lost.
         """
         if self.is_missing and end >= self.newest:
             self.is_missing = False
             _log.info("log is whole again", term=end.term, index=end.last_index)
 
     def give_up(self, end: End) -> None:
-        """An operator goes on with what is left."""
+        """Lower the watermark to `end` because an operator has accepted the loss."""
         self._say(end, is_synced=True)
         self.is_missing = False
 
     def save_term(self, term: int) -> None:
-        """The ballot holds `term`."""
+        """Record that the ballot holds `term`."""
         self._mark.save_term(term)
 
     def close(self) -> None:
-        """Release the mark. Idempotent."""
+        """Close the watermark's storage. Idempotent."""
         self._mark.close()
 
     def _say(self, end: End, *, is_synced: bool = False) -> None:
@@ -133,10 +134,10 @@ class Acknowledged:
 
 
 class FileMark:
-    """A mark in a small file: two records of CRC-32 (4) | format (4) | term (8) | index (8).
+    """A watermark file with two records of CRC-32 (4) | format (4) | term (8) | index (8).
 
-    They are written in place and, but for a truncation, not synced: a disk that lies about the journal would lie about
-    them too, and the kernel writes them within half a minute.
+    Records are written in place and normally not synced; a truncation is an exception. A disk that falsely reports
+    journal syncs would do the same here, and the kernel flushes the records within half a minute.
     """
 
     def __init__(self, path: Path) -> None:
@@ -148,15 +149,15 @@ class FileMark:
             sync_folder(path.parent)
 
     def load(self) -> tuple[End, int]:
-        """What was said last; nothing where it cannot be read: less is known then, and nothing is wrong."""
+        """Return the saved watermark. An unreadable record counts as empty, which only weakens the check."""
         return self._read(0), self._read(_SECTOR_BYTES).term
 
     def save_end(self, end: End, *, is_synced: bool = False) -> None:
-        """Write the first record."""
+        """Write the record of the log's end."""
         self._write(0, _encode(end), is_synced=is_synced)
 
     def save_term(self, term: int) -> None:
-        """Write the second one."""
+        """Write the record of the term."""
         self._write(_SECTOR_BYTES, _encode(End(term, 0)), is_synced=False)
 
     def close(self) -> None:
@@ -181,7 +182,7 @@ class FileMark:
             if is_synced:
                 os.fdatasync(self._file)
         except OSError as error:
-            if not is_full(error):  # some file systems need space to write in place: less is known then
+            if not is_full(error):  # some file systems need space to overwrite; the watermark then lags
                 raise
 
 

@@ -1,7 +1,8 @@
-"""Who belongs to the cluster, and how that may change. Pure.
+"""Cluster membership and the rules for changing it. No I/O.
 
-A configuration is a log entry that holds all members; the newest one in a node's log is in force there, committed or
-not (Raft dissertation §4.1). So a restart or a truncation needs no replay of steps, only another look at the log.
+A configuration is a log entry that lists all members. A node uses the latest configuration in its log, whether or not
+it is committed (Raft dissertation §4.1). After a restart or a truncation it only has to reread the log, not replay
+changes.
 """
 
 from collections.abc import Mapping
@@ -13,30 +14,31 @@ from strongroom_cluster.formats import NEWEST, OLDEST
 from strongroom_storage import codec
 from strongroom_storage.errors import CodecInvalid
 
-# Where the state machine keeps the configuration, for snapshots and for logs whose beginning is gone.
+# The key under which the state machine stores the configuration, for snapshots and compacted logs.
 MEMBERS_KEY: Final = b"\x00members"
 
 MEMBERS_MAX: Final = 64
-NAME_CHARACTERS_MAX: Final = 253  # a node id is a name in a certificate
+NAME_CHARACTERS_MAX: Final = 253  # a node ID is a DNS name in a certificate
 _FORMAT: Final = 1
-_FORMAT_RESCUED: Final = 2  # has a generation, too
-_FORMAT_RAISED: Final = 3  # and says which format all members read: more than the first release
+_FORMAT_RESCUED: Final = 2  # adds the generation
+_FORMAT_RAISED: Final = 3  # adds the format that all members read, if newer than the first release's
 
 
 class MembersInvalid(ClusterError):
-    """Bytes are not a configuration, or a configuration could not work."""
+    """A configuration cannot be decoded or is invalid."""
 
 
 class ChangeRefused(ClusterError):
-    """A change of members is not allowed now; the message says why."""
+    """A membership change is not currently allowed. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """Node ids and their cluster addresses. Learners get the log and do not vote.
+    """Node IDs and their cluster addresses. Learners receive the log but do not vote.
 
-    `generation` grows when an operator replaces the members (`rescue`); a change keeps it. `format` is the newest one
-    that all members read, for the log and the store; it never goes down, because what is written in it stays.
+    `generation` increases when an operator replaces the members (`rescue`); ordinary changes preserve it. `format` is
+    the latest log and store format that all members read. It never decreases, because data written in that format
+    remains.
     """
 
     voters: Mapping[str, str] = field(default_factory=dict)
@@ -45,7 +47,7 @@ class Members:
     format: int = OLDEST
 
     def __post_init__(self) -> None:
-        """Raise MembersInvalid for names that could not be nodes."""
+        """Raise MembersInvalid for duplicate or invalid node IDs, or too many members."""
         names = [*self.voters, *self.learners]
         if len(set(names)) != len(names) or len(names) > MEMBERS_MAX:
             raise MembersInvalid("a node is named twice, or there are too many")
@@ -53,22 +55,22 @@ class Members:
             raise MembersInvalid("a node id is empty or too long")
 
     def __contains__(self, node: object) -> bool:
-        """Whether a node belongs to the cluster in any role."""
+        """Return whether a node is a voter or a learner."""
         return node in self.voters or node in self.learners
 
     @property
     def addresses(self) -> dict[str, str]:
-        """Every member's address."""
+        """Return the address of every member."""
         return {**self.voters, **self.learners}
 
     def with_learner(self, node: str, address: str) -> "Members":
-        """The members with one more learner; a known node only gets another address."""
+        """Return the configuration with a learner added. For an existing member, only the address changes."""
         if node in self.voters:
             return replace(self, voters={**self.voters, node: address})
         return replace(self, learners={**self.learners, node: address})
 
     def with_voter(self, node: str) -> "Members":
-        """The members with a learner promoted. Raises ChangeRefused."""
+        """Return the configuration with a learner promoted to voter. Raises ChangeRefused."""
         if node not in self.learners:
             raise ChangeRefused(f"{node} is not a learner")
         learners = dict(self.learners)
@@ -76,14 +78,14 @@ class Members:
         return replace(self, voters={**self.voters, node: address}, learners=learners)
 
     def demoted(self, node: str) -> "Members":
-        """The members with a voter made a learner. Raises ChangeRefused."""
+        """Return the configuration with a voter demoted to learner. Raises ChangeRefused."""
         if node not in self.voters:
             raise ChangeRefused(f"{node} is not a voter")
         address = self.voters[node]
         return self.without(node).with_learner(node, address)
 
     def without(self, node: str) -> "Members":
-        """The members without one. Raises ChangeRefused."""
+        """Return the configuration with a member removed. Raises ChangeRefused."""
         if node not in self:
             raise ChangeRefused(f"{node} is not a member")
         voters = {name: address for name, address in self.voters.items() if name != node}
@@ -94,9 +96,9 @@ class Members:
 
 
 def require_single_change(old: Members, new: Members) -> None:
-    """Raise ChangeRefused unless any majority of the old voters overlaps any majority of the new ones.
+    """Raise ChangeRefused unless every majority of the old voters overlaps every majority of the new ones.
 
-    Source: Raft dissertation §4.1: true if at most one voter comes or goes.
+    This holds if at most one voter is added or removed (Raft dissertation §4.1).
     """
     if len(set(old.voters) ^ set(new.voters)) > 1:
         raise ChangeRefused("only one voter may come or go at a time")
@@ -107,16 +109,17 @@ def require_single_change(old: Members, new: Members) -> None:
 
 
 def common_format(members: Members, name: str, connected: Mapping[str, int]) -> int:
-    """The newest format that surely all members read, as `name` sees it, which reads the newest.
+    """Return the latest format that all members are known to read. The local node, `name`, reads `NEWEST`.
 
-    `connected` has what others read. Who is away may come back as an older program: it counts as what is in force.
+    `connected` maps peers to the format that they read. A disconnected member may return with an older version, so it
+    is assumed to read only the current format.
     """
     others = members.addresses.keys() - {name}
     return max(members.format, min((connected.get(other, OLDEST) for other in others), default=NEWEST))
 
 
 def encode_members(members: Members) -> bytes:
-    """The log form of a configuration; equal configurations give equal bytes."""
+    """Encode a configuration for the log. Equal configurations produce equal bytes."""
     nodes = [_pairs(members.voters), _pairs(members.learners)]
     if members.format > OLDEST:
         return codec.pack([_FORMAT_RAISED, *nodes, members.generation, members.format])
@@ -126,7 +129,7 @@ def encode_members(members: Members) -> bytes:
 
 
 def decode_members(data: bytes) -> Members:
-    """The configuration in a log entry. Raises MembersInvalid."""
+    """Decode the configuration in a log entry. Raises MembersInvalid."""
     try:
         decoded = codec.unpack(data)
     except CodecInvalid as error:

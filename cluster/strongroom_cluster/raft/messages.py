@@ -1,6 +1,6 @@
-"""What nodes say to each other: msgpack arrays `[code, field, ...]`, checked field by field. Pure.
+"""Raft messages: msgpack arrays `[code, field, ...]`, validated field by field. No I/O.
 
-Nothing here can name a type or a function, so nothing a peer sends can do more than be a message or be refused.
+The encoding cannot name a type or a function, so a peer's bytes either decode to a message or are rejected.
 """
 
 from collections.abc import Mapping
@@ -12,42 +12,42 @@ from strongroom_cluster import formats
 from strongroom_cluster.command import COMMAND_BYTES_MAX
 from strongroom_cluster.errors import ClusterError
 
-# One entry of the largest size and its envelope; everything else is far smaller.
+# The largest entry plus its envelope. All other messages are far smaller.
 FRAME_BYTES_MAX: Final = COMMAND_BYTES_MAX + (64 << 10)
 ENTRIES_MAX: Final = 4096
 
-# The first byte of a log entry says what it is. Another kind may be proposed only if `Members.format` says that all
-# members know it.
+# The first byte of a log entry is its kind. A new kind may be proposed only once `Members.format` shows that all
+# members support it.
 KIND_COMMAND: Final = 0
-KIND_NOTHING: Final = 1  # what a new leader begins its term with
+KIND_NOTHING: Final = 1  # the no-op entry that a new leader starts its term with
 KIND_MEMBERS: Final = 2
-KIND_RESTORE: Final = 3  # the state that is staged under the id which follows takes the place of everything
+KIND_RESTORE: Final = 3  # replaces the store with the staged state whose ID follows
 _KINDS: Final = frozenset({KIND_COMMAND, KIND_NOTHING, KIND_MEMBERS, KIND_RESTORE})
 
 STAGE_ID_BYTES: Final = 16
 
 
 class MessageInvalid(ClusterError):
-    """Bytes from a peer are not a message. Names the fault, never the content."""
+    """A peer sent an invalid message. The error describes the problem and never includes the content."""
 
 
 class MessageNewer(MessageInvalid):
-    """A message is of a kind that came later than this program. As good as lost on the way."""
+    """A message has a type from a newer version. It is treated as lost."""
 
 
 Number = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
 StageId = Annotated[bytes, msgspec.Meta(min_length=STAGE_ID_BYTES, max_length=STAGE_ID_BYTES)]
 
-# A log entry: (kind byte | payload, index, term), in the order that pysyncobj keeps.
+# A log entry: (kind byte | payload, index, term), in pysyncobj's order.
 LogEntry = tuple[Annotated[bytes, msgspec.Meta(min_length=1)], Number, Number]
 
 
 class _Shape(formats.Shape, frozen=True, gc=False):
-    """What all messages have in common."""
+    """The base class of all messages."""
 
 
 class Append(_Shape, frozen=True, tag=0):
-    """Entries after one that both logs should have. `round` comes back in the answer."""
+    """AppendEntries: entries that follow one that both logs should contain. The response echoes `round`."""
 
     term: Number
     commit: Number
@@ -58,17 +58,20 @@ class Append(_Shape, frozen=True, tag=0):
 
 
 class Ack(_Shape, frozen=True, tag=1):
-    """The answer to `Append`: all below `next_index` is the same here and durable, or what to send instead."""
+    """The AppendEntries response. On success, all entries below `next_index` match and are durable.
+
+    On failure, `next_index` is the index to resend from.
+    """
 
     term: Number
     next_index: Number
     is_success: bool
     round: Number
-    room: Number = 0  # how the disk stands, see `space.Room`
+    room: Number = 0  # disk status, see `space.Room`
 
 
 class VoteRequest(_Shape, frozen=True, tag=2):
-    """Asks for a vote. A transfer was ordered by the leader itself, so that its presence is no objection."""
+    """RequestVote. `is_transfer` means that the leader ordered the election, so leader stickiness does not apply."""
 
     term: Number
     last_index: Number
@@ -77,13 +80,13 @@ class VoteRequest(_Shape, frozen=True, tag=2):
 
 
 class Vote(_Shape, frozen=True, tag=3):
-    """A granted vote; a refused one is silence."""
+    """A granted vote. A denied vote gets no response."""
 
     term: Number
 
 
 class PreVoteRequest(_Shape, frozen=True, tag=4):
-    """Asks whether a vote would be granted in `term`; changes nothing at the receiver."""
+    """A pre-vote request: would the receiver grant its vote in `term`? Changes neither its term nor its vote."""
 
     term: Number
     last_index: Number
@@ -91,7 +94,7 @@ class PreVoteRequest(_Shape, frozen=True, tag=4):
 
 
 class PreVote(_Shape, frozen=True, tag=5):
-    """The answer, with the receiver's own term: one that is behind could never win otherwise."""
+    """A pre-vote response. It includes the responder's term, without which a stale candidate could never win."""
 
     term: Number
     own_term: Number
@@ -99,13 +102,13 @@ class PreVote(_Shape, frozen=True, tag=5):
 
 
 class TimeoutNow(_Shape, frozen=True, tag=6):
-    """The leader asks the receiver to take over."""
+    """The leader's request that the receiver start an election immediately."""
 
     term: Number
 
 
 class SnapshotPart(_Shape, frozen=True, tag=7):
-    """A piece of the state at (`state_index`, `state_term`), for a node whose next entry is gone from the log."""
+    """InstallSnapshot: a chunk of the state at (`state_index`, `state_term`), for a follower behind the log's start."""
 
     term: Number
     state_index: Number
@@ -117,17 +120,17 @@ class SnapshotPart(_Shape, frozen=True, tag=7):
 
 
 class SnapshotAck(_Shape, frozen=True, tag=8):
-    """Which offset of the snapshot at `state_index` the receiver wants next."""
+    """The InstallSnapshot response: the next expected offset of the snapshot at `state_index`."""
 
     term: Number
     state_index: Number
     offset: Number
     round: Number
-    room: Number = 0  # how the disk stands, see `space.Room`
+    room: Number = 0  # disk status, see `space.Room`
 
 
 class StagePart(_Shape, frozen=True, tag=12):
-    """A piece of a state that is to be restored: to be kept beside the store until an entry says that it counts."""
+    """A chunk of a state to restore. The receiver stages it next to the store until a restore entry is applied."""
 
     term: Number
     stage: StageId
@@ -138,7 +141,7 @@ class StagePart(_Shape, frozen=True, tag=12):
 
 
 class StageAck(_Shape, frozen=True, tag=13):
-    """Which offset of a staged state the receiver wants next; or it has all of it durably; or it cannot keep it."""
+    """The response to `StagePart`: the next expected offset, or that the state is durable, or cannot be stored."""
 
     term: Number
     stage: StageId
@@ -149,21 +152,21 @@ class StageAck(_Shape, frozen=True, tag=13):
 
 
 class StageEnd(_Shape, frozen=True, tag=14):
-    """A state that was to be restored will not be; it may be thrown away unless it is in the log."""
+    """Notice that a restore was canceled. The staged state may be deleted unless a log entry refers to it."""
 
     term: Number
     stage: StageId
 
 
 class ReadRequest(_Shape, frozen=True, tag=9):
-    """A follower asks the leader of `term` for an index to read at; so it says that it follows that leader still."""
+    """A follower's request for a read index. It also confirms that the sender still follows the leader of `term`."""
 
     term: Number
     number: Number
 
 
 class ReadReply(_Shape, frozen=True, tag=10):
-    """The index, or 0 if the receiver cannot know it. Everything up to it is committed."""
+    """The read index, or 0 if the leader cannot provide one. All entries up to it are committed."""
 
     term: Number
     number: Number
@@ -171,7 +174,7 @@ class ReadReply(_Shape, frozen=True, tag=10):
 
 
 class NotMember(_Shape, frozen=True, tag=11):
-    """The receiver belongs to no cluster of the sender's, as far as that knows; the last word on a connection."""
+    """Notice that the receiver is not in the sender's configuration. It is the last message on a connection."""
 
 
 Message = (
@@ -194,7 +197,7 @@ Message = (
 
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Message))
 
-# How many fields the messages of the first release have. Nothing is ever added here.
+# The number of fields in each message of the first release. Never add to this table.
 _OLDEST: Final[Mapping[type[formats.Shape], int]] = {
     Append: 6, Ack: 5, VoteRequest: 4, Vote: 1, PreVoteRequest: 3, PreVote: 3, TimeoutNow: 1, SnapshotPart: 7,
     SnapshotAck: 5, ReadRequest: 2, ReadReply: 3, NotMember: 0, StagePart: 6, StageAck: 6, StageEnd: 2,
@@ -203,16 +206,16 @@ _OLDEST: Final[Mapping[type[formats.Shape], int]] = {
 _decode = msgspec.msgpack.Decoder(Message).decode
 
 encode = msgspec.msgpack.Encoder().encode
-"""The frame body for a message."""
+"""Encode a message as a frame body."""
 
 
 def encode_oldest(message: Message) -> bytes | None:
-    """The same for a node of the first release, None for a message that it does not know."""
+    """Encode a message for a node of the first release. Return None if that release lacks the message type."""
     return formats.encode_oldest(message, _OLDEST)
 
 
 def decode(body: bytes) -> Message:
-    """The message in a frame body. Raises MessageInvalid, and MessageNewer for one that later programs know."""
+    """Decode a frame body. Raises MessageInvalid, or MessageNewer for a message type from a newer version."""
     if len(body) > FRAME_BYTES_MAX:
         raise MessageInvalid("a frame is too large")
     try:
@@ -227,7 +230,7 @@ def decode(body: bytes) -> Message:
 
 
 def _require_sequence(message: Append) -> None:
-    """Raise MessageInvalid unless the entries follow each other, with terms that never go down."""
+    """Raise MessageInvalid unless the entries are consecutive, of known kinds, and have non-decreasing terms."""
     index, term = message.previous_index, message.previous_term
     for data, at, entry_term in message.entries:
         index += 1

@@ -1,4 +1,4 @@
-"""What the consensus of a node is given: journal, state machine, connections, and what all its parts share."""
+"""The dependencies of a node's consensus: journal, state machine, network, and the state that components share."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -16,96 +16,96 @@ from strongroom_cluster.raft.space import Space
 from strongroom_cluster.raft.stats import Stats
 from strongroom_cluster.raft.timeouts import Timings
 
-# Called with None when a piece is kept or a whole is durable, else with the reason why not.
+# Called with None once a chunk is stored or the complete state is durable, otherwise with the error.
 Stored = Callable[[BaseException | None], None]
 
 
 class Network(Protocol):
-    """How messages leave. Lost messages are no error."""
+    """The outgoing message transport. Losing a message is not an error."""
 
     def send(self, peer: str, message: wire.Message) -> None:
         """Send a message, or drop it."""
         ...
 
     def set_peers(self, addresses: dict[str, str]) -> None:
-        """The members to be connected with, this node not among them."""
+        """Set the members to stay connected to, excluding this node."""
         ...
 
 
 class SnapshotWriter(Protocol):
-    """A snapshot that is being received."""
+    """An incoming snapshot."""
 
     index: int
-    offset: int  # what was received so far
-    stored: int  # what of it is written
+    offset: int  # bytes received
+    stored: int  # bytes written
 
     @property
     def failure(self) -> BaseException | None:
-        """Why it will not be usable, as far as is known."""
+        """Return the error that makes the snapshot unusable, if one has occurred."""
         ...
 
     def write(self, data: bytes, stored: Callable[[], None]) -> None:
-        """Take the next bytes, and call `stored` when they are written, or it is known that they cannot be."""
+        """Accept the next chunk and call `stored` once it is written or the write has failed."""
         ...
 
     def finish(self, done: Callable[[BaseException | None], None]) -> None:
-        """Check, make durable, and call `done`, now or later: with None if the snapshot may be installed."""
+        """Verify and sync the snapshot, then call `done`, possibly later, with None if it can be installed."""
         ...
 
     def install(self) -> None:
-        """Put it in place of the state, durably. Raises StoreFull, and then nothing has changed."""
+        """Durably replace the state with the snapshot. Raises StoreFull without changing anything."""
         ...
 
     def clear(self) -> None:
-        """The log has begun anew: delete what is not needed any more."""
+        """Delete obsolete files after the log has been reset."""
         ...
 
     def close(self) -> None:
-        """Throw away what is not installed."""
+        """Discard the snapshot unless it is installed."""
         ...
 
 
 class StageWriter(Protocol):
-    """A state that is being received, to be restored."""
+    """An incoming state that is being staged for a restore."""
 
     def write(self, data: bytes, stored: Stored) -> None:
-        """Take the next bytes, and call `stored`, now or later."""
+        """Accept the next chunk and call `stored`, possibly later."""
         ...
 
     def finish(self, stored: Stored) -> None:
-        """Check the whole, make it durable under its id, and call `stored`."""
+        """Verify the state, make it durable under its ID, and call `stored`."""
         ...
 
     def close(self) -> None:
-        """Throw away what is not finished."""
+        """Discard the state unless it is finished."""
         ...
 
 
 class Stages(Protocol):
-    """States beside the store, by their id; durable once they are there."""
+    """Durable states staged next to the store, by ID."""
 
     def has(self, stage: bytes) -> bool:
-        """Whether a state is there, whole."""
+        """Return whether a state is completely staged."""
         ...
 
     def receive(self, stage: bytes) -> StageWriter:
-        """Get ready for a state."""
+        """Open a writer for an incoming state."""
         ...
 
     def open(self, stage: bytes) -> SnapshotReader:
-        """A state, to be sent on."""
+        """Open a staged state for sending to a peer."""
         ...
 
     def keep(self, stages: set[bytes]) -> None:
-        """Throw away all others."""
+        """Delete all staged states except `stages`."""
         ...
 
 
 class Machine(Protocol):
-    """The state machine: what commands are applied to, and what can be copied whole.
+    """The state machine, which applies commands and supports snapshots.
 
-    `stages` are states that a restore may put in its place; `era` counts how often a state was replaced whole.
-    `is_restored` says that the last state to do so was a restored one, not that of another member.
+    `stages` are the states that a restore can install. `era` counts replacements of the entire state. `is_restored` is
+    true if the last replacement was a restore rather than a leader's snapshot.
     """
 
     stages: Stages
@@ -114,67 +114,67 @@ class Machine(Protocol):
 
     @property
     def applied_index(self) -> int:
-        """Index of the last entry applied."""
+        """Return the index of the last applied entry."""
         ...
 
     def members(self) -> bytes | None:
-        """The configuration among what is applied."""
+        """Return the latest applied configuration."""
         ...
 
     def apply(self, index: int, term: int, kind: int, payload: bytes) -> None:
-        """Carry out the entry that follows the last one. Any exception but StoreFull stops the node."""
+        """Apply the next entry. Any exception other than StoreFull stops the node."""
         ...
 
     def open_snapshot(self) -> SnapshotReader:
-        """The present state; stays as it is while being read."""
+        """Open a snapshot of the current state, which stays unchanged while it is read."""
         ...
 
     def begin_snapshot(self, index: int, term: int) -> SnapshotWriter:
-        """Get ready to receive the state at an index."""
+        """Prepare to receive the snapshot at `index`."""
         ...
 
 
 class Duties(Protocol):
-    """What pysyncobj has a node do, in the middle of its own work."""
+    """The callbacks that pysyncobj invokes synchronously while it runs."""
 
     def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
-        """Ask a node for its vote, with where the log of this one ends."""
+        """Send a RequestVote with the index and term of this node's last entry."""
         ...
 
     def give_vote(self, peer: str, term: int) -> None:
-        """Vote for a node."""
+        """Grant this node's vote to a candidate."""
         ...
 
     def send_round(self) -> None:
-        """Send what followers lack, or a heartbeat."""
+        """Send each follower its missing entries or a heartbeat."""
         ...
 
     def apply_committed(self) -> None:
-        """Apply what is committed and durable."""
+        """Apply the entries that are committed and durable."""
         ...
 
     def began_election(self) -> None:
-        """This node has voted for itself, durably."""
+        """Record that this node has durably voted for itself."""
         ...
 
     def began_term(self) -> None:
-        """This node was elected; its first entry is about to be in the log."""
+        """Initialize the leader's state after an election, just before the term's first entry is appended."""
         ...
 
     def won_office(self) -> None:
-        """This node leads."""
+        """Record that this node became leader."""
         ...
 
     def lost_office(self) -> None:
-        """This node leads no more."""
+        """Record that this node lost leadership."""
         ...
 
 
 @dataclass(slots=True, kw_only=True)
 class Place:
-    """Where the consensus of a node runs.
+    """The context in which a node's consensus runs.
 
-    `random` gives fractions from 0 to below 1. `rescued` is called when the members of `rescue` are needed no more.
+    `random` returns a number in [0, 1). `rescued` is called once the configuration in `rescue` is no longer needed.
     """
 
     name: str
@@ -192,5 +192,5 @@ class Place:
     events: RaftEvents = field(init=False)
 
     def __post_init__(self) -> None:
-        """Open the log of this node's events."""
+        """Create this node's event logger."""
         self.events = RaftEvents(self.name, now)

@@ -1,4 +1,4 @@
-"""What the leader knows of one follower, and how much it may send it. Pure."""
+"""The leader's replication progress and flow control for one follower. No I/O."""
 
 from collections import deque
 from dataclasses import dataclass, field
@@ -6,39 +6,39 @@ from typing import Final, Protocol
 
 from strongroom_cluster.raft.space import Room
 
-# What may be on the way to one follower. Enough for a fast network, and no more than a slow one should queue.
+# In-flight limit per follower: enough for a fast network, and no more than a slow one should queue.
 WINDOW_BYTES: Final = 8 << 20
 WINDOW_MESSAGES: Final = 128
 
-# One message of entries. Heartbeats must fit between messages of this size.
+# Limit for one AppendEntries message. Heartbeats must fit between messages of this size.
 BATCH_BYTES: Final = 1 << 20
 BATCH_ENTRIES: Final = 1024
 
 SNAPSHOT_PART_BYTES: Final = 256 << 10
 SNAPSHOT_WINDOW_BYTES: Final = 8 * SNAPSHOT_PART_BYTES
 
-# Rounds without an answer after which parts on the way count as lost.
+# Rounds without progress after which in-flight chunks are considered lost.
 _SNAPSHOT_ROUNDS_MAX: Final = 6
 
 
 class SnapshotReader(Protocol):
-    """One moment of the state, as bytes."""
+    """A point-in-time snapshot of the state, as bytes."""
 
     index: int
     term: int
 
     def read(self, offset: int, size: int) -> tuple[bytes, bool]:
-        """The bytes at an offset, at most `size`, and whether they are the last ones. Offsets mostly go up."""
+        """Return up to `size` bytes at `offset`, and whether they are the last. Reads are mostly sequential."""
         ...
 
     def close(self) -> None:
-        """Let go of the moment."""
+        """Release the snapshot."""
         ...
 
 
 @dataclass(slots=True)
 class Outgoing:
-    """A snapshot on its way to a follower."""
+    """A snapshot that is being sent to a follower."""
 
     reader: SnapshotReader
     sent: int = 0
@@ -48,10 +48,10 @@ class Outgoing:
     idle_rounds: int = 0
 
     def acknowledge(self, offset: int) -> bool:
-        """The follower wants what begins at `offset`; whether that is further than it ever said.
+        """Record the follower's next expected offset and return whether it advanced.
 
-        If it is not, it lost something, or the answer is an old one: which, the rounds will show. Sending again at
-        once would answer every late message with a window of parts, and each part with another answer.
+        If it did not, either data was lost or the response is stale; `note_round` resolves that by timeout. Resending
+        immediately would turn every late response into a window of chunks, and every chunk into another response.
         """
         self.wanted = offset
         if not self.confirmed < offset <= self.sent:
@@ -61,7 +61,7 @@ class Outgoing:
         return True
 
     def note_round(self) -> None:
-        """A heartbeat has passed; too many without an answer, and all from the offset last wanted goes again."""
+        """Count a heartbeat round. After too many without progress, resend from the last requested offset."""
         self.idle_rounds += 1
         if self.idle_rounds > _SNAPSHOT_ROUNDS_MAX:
             self.idle_rounds = 0
@@ -70,42 +70,42 @@ class Outgoing:
 
     @property
     def may_send(self) -> bool:
-        """Whether the window has room."""
+        """Return whether the window allows another chunk."""
         return not self.is_all_sent and self.sent - self.confirmed < SNAPSHOT_WINDOW_BYTES
 
 
 @dataclass(slots=True)
 class Progress:
-    """One follower. `acked` is what it said is durable there in this term; `next_index` what to send next."""
+    """One follower's progress. `acked` is its durable `matchIndex` in this term; `next_index` is its `nextIndex`."""
 
     next_index: int
     acked: int = 0
-    round: int = 0  # the newest one it answered
-    accepted_round: int = 0  # the newest one whose message fitted its log
-    probe_round: int = 0  # refusals of older rounds were seen to
-    room: Room = Room.PLENTY  # how it says that its disk stands
+    round: int = 0  # latest round that it responded to
+    accepted_round: int = 0  # latest round that passed its consistency check
+    probe_round: int = 0  # rejections from earlier rounds are already handled
+    room: Room = Room.PLENTY  # its reported disk status
     snapshot: Outgoing | None = None
-    _sent: deque[tuple[int, int]] = field(default_factory=deque)  # last index and bytes of each message on the way
+    _sent: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each in-flight message
     _sent_bytes: int = 0
 
     @property
     def may_send(self) -> bool:
-        """Whether entries may be sent now."""
+        """Return whether entries may be sent now."""
         return self._sent_bytes < WINDOW_BYTES and len(self._sent) < WINDOW_MESSAGES and not self.is_full
 
     @property
     def is_full(self) -> bool:
-        """Whether it takes nothing now."""
+        """Return whether the follower's disk is full, so that it accepts no entries."""
         return self.room is Room.NONE
 
     def sent(self, last_index: int, size: int) -> None:
-        """Take note of a message of entries."""
+        """Record an in-flight AppendEntries message."""
         self._sent.append((last_index, size))
         self._sent_bytes += size
         self.next_index = last_index + 1
 
     def accept(self, next_index: int, answered_round: int) -> None:
-        """The follower has everything below `next_index`. Never lowers what was sent: it is still on its way."""
+        """Record that the follower has all entries below `next_index`. Later entries stay in flight."""
         self.accepted_round = max(self.accepted_round, answered_round)
         self.acked = max(self.acked, next_index - 1)
         self.next_index = max(self.next_index, next_index)
@@ -113,11 +113,11 @@ class Progress:
             self._sent_bytes -= self._sent.popleft()[1]
 
     def refuse(self, next_index: int, asked_round: int, present_round: int) -> bool:
-        """The follower lacks what comes before. True if that is news, and sending starts again at `next_index`.
+        """Handle a failed consistency check. Return True if it is not stale and replication restarts.
 
-        Refusals of messages that were sent before the last restart are old. So is one that asks for what is
-        acknowledged, if its message was not newer than the last that was accepted; else the follower has lost it, and
-        what it has counts anew from there.
+        A rejection is stale if its message was sent before the last restart. A rejection that requests acknowledged
+        entries is also stale, unless its message is newer than the last accepted one. In that case the follower has
+        lost entries, and `acked` is lowered.
         """
         if asked_round < self.probe_round or next_index >= self.next_index:
             return False
@@ -130,13 +130,13 @@ class Progress:
         return True
 
     def restart(self, next_index: int) -> None:
-        """What was on the way is lost."""
+        """Treat all in-flight messages as lost and resume from `next_index`."""
         self.next_index = next_index
         self._sent.clear()
         self._sent_bytes = 0
 
     def end_snapshot(self) -> None:
-        """Let go of the snapshot, if one was being sent."""
+        """Release the outgoing snapshot, if any."""
         if self.snapshot is not None:
             self.snapshot.reader.close()
             self.snapshot = None

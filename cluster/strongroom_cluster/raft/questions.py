@@ -1,4 +1,4 @@
-"""Read indexes for requests: all that ask in one pass of the event loop share one question."""
+"""Read index batching: all requests in one event loop iteration share one read index."""
 
 import asyncio
 from functools import partial
@@ -9,7 +9,7 @@ from strongroom_cluster.raft.place import Place
 
 
 class ReadQuestions:
-    """Gathers requests that want a read index, and has the consensus core find one for them."""
+    """Batches the requests that need a read index and obtains one from the consensus core."""
 
     def __init__(self, place: Place, core: Core) -> None:
         self._stats = place.stats
@@ -18,7 +18,7 @@ class ReadQuestions:
         self._sending: asyncio.Handle | None = None
 
     def ask(self) -> "asyncio.Future[int | None]":
-        """A read index, None if this node cannot know one; asked for together with those of others."""
+        """Join the current batch and return a future for its read index, which is None if none is available."""
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[int | None] = loop.create_future()
         if self._readers is not None:
@@ -26,15 +26,15 @@ class ReadQuestions:
         else:
             self._readers = [answered]
             self._sending = loop.call_soon(self._send)
-            self._core.read(partial(self._answer, now(), self._readers))  # which may answer at once
+            self._core.read(partial(self._answer, now(), self._readers))  # may call back immediately
         return answered
 
     def close(self) -> None:
-        """The core may ask others at any moment now: who comes from here on is too late for that question."""
+        """Close the current batch: the core may now send its request at any time, so later reads must not share it."""
         self._readers = None
 
     def end(self) -> None:
-        """Ask nobody any more: the node takes no part. Whoever comes when it does again has a question of its own."""
+        """Cancel the pending send because the node is stopping. Reads after a restart begin a new batch."""
         self.close()
         if self._sending is not None:
             self._sending.cancel()

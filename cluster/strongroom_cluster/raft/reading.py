@@ -1,6 +1,6 @@
-"""Read indexes: a leader proves that it leads, another node asks the leader, once for all reads that wait.
+"""The ReadIndex protocol: the leader confirms its leadership, and followers query it, once per batch of reads.
 
-The messages for it are most of what nodes send each other between two writes, so they are answered where they arrive.
+These messages are most of the traffic between writes, so they are handled on arrival, without a pump.
 """
 
 from collections.abc import Callable
@@ -15,12 +15,12 @@ from strongroom_cluster.raft.reads import Answer, FollowerReads
 from strongroom_cluster.raft.replication import Followers
 from strongroom_cluster.raft.syncobj import Library
 
-# A leader and one follower are a majority of so many voters.
+# The largest number of voters of which the leader and one follower are a majority.
 _PAIR_DECIDES: Final = 3
 
 
 class ReadIndexes:
-    """Finds out at which index this node may read, for its own reads and for those of others."""
+    """Obtains read indexes for this node's own reads and for those of its followers."""
 
     def __init__(
         self,
@@ -38,14 +38,14 @@ class ReadIndexes:
         self._configuration = configuration
         self._followers = followers
         self._following = following
-        self._proved = followers.reads  # they wait for a round
-        self._asked = asked  # they wait for the leader's answer
+        self._proved = followers.reads  # reads waiting for a heartbeat round
+        self._asked = asked  # reads waiting for the leader's response
         self._wake = wake
 
     def read(self, answer: Answer) -> None:
-        """Want an index at which a read is linearizable; the answer comes when it is applied here, or None.
+        """Request a read index. `answer` receives it once it is applied locally, or None on failure.
 
-        `seek` must be called soon, once for all who want one.
+        Call `seek` soon afterwards, once for all pending reads.
         """
         deadline = now() + self._place.timings.read_seconds_max
         if self._configuration.is_removed or self._configuration.is_excluded:
@@ -56,33 +56,33 @@ class ReadIndexes:
             self._asked.add(answer, deadline)
 
     def seek(self, moment: float) -> None:
-        """Ask others for what the reads here wait for, unless they are being asked."""
+        """Send the messages that pending reads need, unless a request is already in flight."""
         if not self._raft.is_leader:
             self._question(moment)
         elif self._proved.needs_round and not self._proved.is_under_way and self._raft.is_settled:
             self._prove(moment)
 
     def refuse_misplaced(self) -> None:
-        """Refuse the reads that wait for what this node does only in its other role."""
+        """Fail the reads that were queued for this node's previous role."""
         if self._raft.is_leader:
             self._asked.refuse_all()
         else:
             self._proved.refuse_all()
 
     def refuse_all(self) -> None:
-        """Nobody can know any more."""
+        """Fail all pending reads."""
         self._proved.refuse_all()
         self._asked.refuse_all()
 
     def expire(self, moment: float) -> None:
-        """Refuse what has waited too long."""
+        """Fail the reads that are past their deadline."""
         self._proved.expire(moment)
         self._asked.expire(moment)
 
     def _prove(self, moment: float) -> None:
-        """Prove leadership to the reads that wait, through as few followers as are a majority with this node.
+        """Confirm leadership for pending reads by contacting only as many followers as a quorum needs.
 
-        They are those that answered last. If one of them does not answer now, the next heartbeat asks everybody.
+        The followers that responded most recently are chosen. If one does not respond, the next heartbeat reaches all.
         """
         fresh = moment - 2 * self._place.timings.heartbeat_seconds
         voters, progress = self._configuration.members.voters, self._configuration.progress
@@ -101,7 +101,7 @@ class ReadIndexes:
             self._followers.send_entries(name, progress[name])
 
     def _question(self, moment: float) -> None:
-        """Ask the leader for a read index, if anyone waits for one."""
+        """Request a read index from the leader if any read is waiting for one."""
         leader = self._raft.leader
         if self._asked.is_idle or leader is None or leader == self._place.name:
             return
@@ -112,9 +112,9 @@ class ReadIndexes:
     # Messages
 
     def take(self, peer: str, message: wire.Message) -> bool:
-        """Take a message that changes nothing but what reads wait for; whether it was one.
+        """Handle a message on the fast path if it affects only pending reads. Return whether it was handled.
 
-        Between two writes all messages are such. They need no pump, which would be a third of what a read costs.
+        Between writes, all messages qualify. They skip the pump, which would be a third of the cost of a read.
         """
         match message:
             case wire.ReadRequest(term, number):
@@ -130,10 +130,10 @@ class ReadIndexes:
         return True
 
     def _on_request(self, peer: str, term: int, number: int) -> None:
-        """Answer a follower that asks where it may read.
+        """Respond to a follower's read index request.
 
-        The question is itself a proof: its sender was in this term after its readers had come. With this node that
-        may be a majority, and then nobody else led when they came; else a round is needed as for reads here.
+        The request itself proves that its sender was in this term after its reads arrived. If the sender and this node
+        form a quorum, no other node was leader at that time. Otherwise a heartbeat round is needed, as for local reads.
         """
         raft, members, send = self._raft, self._configuration.members, self._place.network.send
         if peer not in members or not raft.is_leader or term != raft.term:
@@ -149,7 +149,7 @@ class ReadIndexes:
             self.read(lambda index: send(peer, wire.ReadReply(term, number, index or 0)))
 
     def _on_reply(self, term: int, number: int, index: int) -> None:
-        """The leader's answer. It also says what is committed, which no message of entries need repeat then."""
+        """Handle the leader's read index. It also advances the commit index, without waiting for AppendEntries."""
         raft, verified = self._raft, self._following.verified
         if term == verified[0] == raft.term and raft.commit_index < index <= verified[1]:
             raft.learn_commit(index)

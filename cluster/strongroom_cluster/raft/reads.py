@@ -1,7 +1,7 @@
-"""Read indexes: one heartbeat round proves leadership for all requests that waited before it. Pure.
+"""Read index queues: one heartbeat round confirms leadership for all reads that arrived before it. No I/O.
 
-A read at index i is linearizable if i was the leader's commit index when the request came, a majority answered a
-round that was sent later, and the reader has applied i. Source: Raft dissertation §6.4.
+A read at index i is linearizable if i was the leader's commit index when the request arrived, a majority responded to a
+round sent later, and the reader has applied i (Raft dissertation §6.4).
 """
 
 import itertools
@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-# Called once, with the index, or None if it cannot be known here.
+# Called once with the read index, or with None if none is available.
 Answer = Callable[[int | None], None]
 
 
@@ -23,42 +23,42 @@ class _Waiting:
 
 @dataclass(slots=True)
 class LeaderReads:
-    """Requests at the leader, in order of arrival."""
+    """The reads pending on the leader, in order of arrival."""
 
     _queue: deque[_Waiting] = field(default_factory=deque)
     _unsent: int = 0
 
     @property
     def needs_round(self) -> bool:
-        """Whether a request waits that no round was sent for."""
+        """Return whether any read is waiting for a round to be sent."""
         return self._unsent > 0
 
     @property
     def is_under_way(self) -> bool:
-        """Whether a round is on its way for somebody: who comes meanwhile shares the next one."""
+        """Return whether a round is in flight for some read. Reads that arrive meanwhile share the next round."""
         return len(self._queue) > self._unsent
 
     def add(self, answer: Answer, deadline: float) -> None:
-        """Take a request."""
+        """Queue a read."""
         self._queue.append(_Waiting(answer, deadline))
         self._unsent += 1
 
     def begin(self, commit_index: int, number: int) -> None:
-        """Round `number` is about to be sent, while `commit_index` is committed."""
+        """Assign round `number`, which is about to be sent, and `commit_index` to the reads that have no round."""
         for waiting in itertools.islice(self._queue, len(self._queue) - self._unsent, None):
             waiting.index = commit_index
             waiting.round = number
         self._unsent = 0
 
     def settle(self, answered_round: int, applied_index: int) -> None:
-        """A majority has answered up to `answered_round`."""
+        """Complete the reads whose index is applied and whose round a majority has acknowledged."""
         queue = self._queue
         while queue and 0 < queue[0].round <= answered_round and queue[0].index <= applied_index:
             waiting = queue.popleft()
             waiting.answer(waiting.index)
 
     def expire(self, now: float) -> None:
-        """Answer what has waited too long."""
+        """Fail the reads that are past their deadline."""
         while self._queue and self._queue[0].deadline <= now:
             waiting = self._queue.popleft()
             if waiting.round == 0:
@@ -66,7 +66,7 @@ class LeaderReads:
             waiting.answer(None)
 
     def refuse_all(self) -> None:
-        """This node does not lead any more."""
+        """Fail all reads, for example because this node lost leadership."""
         queue, self._queue = self._queue, deque()
         self._unsent = 0
         for waiting in queue:
@@ -75,9 +75,9 @@ class LeaderReads:
 
 @dataclass(slots=True)
 class FollowerReads:
-    """Requests at another node: one question to the leader at a time, for all that wait when it is asked.
+    """The reads pending on a follower. One request to the leader at a time covers all reads queued before it.
 
-    `_number` begins at random: an answer meant for this node before it restarted must not fit a question of today.
+    `_number` starts at a random value, so that a response from before a restart cannot match a new request.
     """
 
     _number: int
@@ -88,15 +88,15 @@ class FollowerReads:
 
     @property
     def is_idle(self) -> bool:
-        """Whether nobody waits."""
+        """Return whether no read is pending."""
         return not (self._waiting or self._asked or self._known)
 
     def add(self, answer: Answer, deadline: float) -> None:
-        """Take a request."""
+        """Queue a read."""
         self._waiting.append(_Waiting(answer, deadline))
 
     def next_question(self, now: float, patience_seconds: float) -> int:
-        """The number of a question to ask now, 0 if there is none. One without an answer is given up in time."""
+        """Return the number of a request to send now, or 0 if none is due. Retry after `patience_seconds`."""
         if self._asked and now >= self._asked_until:
             self._waiting = self._asked + self._waiting
             self._asked = []
@@ -108,11 +108,11 @@ class FollowerReads:
         return self._number
 
     def ask_again(self) -> None:
-        """There is another leader: what the last one was asked, it may never answer."""
+        """Make the in-flight request due for a retry: the leader changed, and the old one may never respond."""
         self._asked_until = 0.0
 
     def learn(self, number: int, index: int) -> None:
-        """The leader's answer; 0 is none, and then it is asked again a little later. Old answers are ignored."""
+        """Record the leader's response, ignoring stale ones. An index of 0 is a failure and is retried later."""
         if number == self._number and index:
             asked, self._asked = self._asked, []
             for waiting in asked:
@@ -120,7 +120,7 @@ class FollowerReads:
                 self._known.append(waiting)
 
     def settle(self, applied_index: int) -> None:
-        """Answer what is applied."""
+        """Complete the reads whose index is applied."""
         if self._known:
             ready = [waiting for waiting in self._known if waiting.index <= applied_index]
             self._known = [waiting for waiting in self._known if waiting.index > applied_index]
@@ -128,7 +128,7 @@ class FollowerReads:
                 waiting.answer(waiting.index)
 
     def expire(self, now: float) -> None:
-        """Answer what has waited too long."""
+        """Fail the reads that are past their deadline."""
         if self.is_idle:
             return
         late: list[_Waiting] = []
@@ -141,7 +141,7 @@ class FollowerReads:
             waiting.answer(None)
 
     def refuse_all(self) -> None:
-        """Nobody can know any more."""
+        """Fail all reads."""
         late = self._waiting + self._asked + self._known
         self._waiting, self._asked, self._known = [], [], []
         for waiting in late:

@@ -1,4 +1,4 @@
-"""Refused connections, counted all and logged some: strangers must not be able to fill the log."""
+"""Rejected connections. All are counted but logging is rate-limited, so that outsiders cannot flood the log."""
 
 import asyncio
 from typing import Final
@@ -12,7 +12,7 @@ WINDOW_SECONDS: Final = 10.0
 
 
 class Refusals:
-    """Counts refusals; at most ten are logged in ten seconds, as `event`."""
+    """Counts rejections and logs at most ten in ten seconds, as `event`."""
 
     def __init__(self, event: str = "connection refused") -> None:
         self.count = 0
@@ -21,7 +21,7 @@ class Refusals:
         self._logged = 0
 
     def note(self, now: float) -> bool:
-        """Count one; whether to log it. `now` is in seconds of any clock that never goes back."""
+        """Count a rejection and return whether to log it. `now` is in monotonic seconds."""
         self.count += 1
         if now - self._began >= WINDOW_SECONDS:
             self._began = now
@@ -30,6 +30,6 @@ class Refusals:
         return self._logged <= LOGGED_MAX
 
     def refuse(self, reason: str, who: str) -> None:
-        """Count one, and log it if there were not too many just now."""
+        """Count a rejection and log it unless the rate limit is exceeded."""
         if self.note(asyncio.get_running_loop().time()):
             _log.warning(self._event, reason=reason, peer=who, refused=self.count)

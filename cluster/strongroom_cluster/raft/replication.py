@@ -1,4 +1,4 @@
-"""The leader's side of the log: what each follower is sent, and what its answers mean."""
+"""The leader's side of log replication: send entries to followers and handle their responses."""
 
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.catchup import Catchup
@@ -15,7 +15,7 @@ from strongroom_cluster.raft.syncobj import Library
 
 
 class Followers:
-    """Sends the log to the other nodes, in rounds. One that a majority answers proves the reads that wait for it."""
+    """Replicates the log in numbered rounds. A round that a majority acknowledges also confirms pending reads."""
 
     def __init__(
         self,
@@ -39,18 +39,18 @@ class Followers:
         self._sent_at = 0.0
 
     def begin_term(self) -> None:
-        """Nothing was sent in this term yet."""
+        """Reset the record of the last round for a new term."""
         self._sent = (0, 0)
 
     def has_news(self, moment: float) -> bool:
-        """Whether a round is due: for new entries at once, for what was committed a little later, if none come."""
+        """Return whether a round is due: immediately for new entries, or after a tick for a new commit index alone."""
         last_index, commit_index = self._sent
         if last_index != self._place.journal.last_index:
             return True
         return commit_index != self._raft.commit_index and moment >= self._sent_at + self._place.timings.tick_seconds
 
     def send_round(self) -> None:
-        """Send each follower what it lacks, or a heartbeat."""
+        """Send each follower its missing entries or a heartbeat."""
         self.begin_round()
         self._sent = (self._place.journal.last_index, self._raft.commit_index)
         self._sent_at = now()
@@ -61,14 +61,14 @@ class Followers:
                 self._restoration.send(peer, progress, self._round)
 
     def begin_round(self) -> None:
-        """Count what is sent from here on as a new round, for the reads that wait."""
+        """Start a new round and assign the waiting reads to it."""
         self._round += 1
         if self._raft.is_settled:
             self._place.stats.read_rounds += self.reads.needs_round
             self.reads.begin(self._raft.commit_index, self._round)
 
     def send_entries(self, peer: str, progress: Progress) -> None:
-        """Everything the window allows; an empty message if there is nothing."""
+        """Send as many entries as the window allows, or a heartbeat if there are none."""
         place, raft, journal = self._place, self._raft, self._place.journal
         if progress.snapshot is not None or progress.next_index <= journal.base_index:
             self._catchup.send(peer, progress, self._round)
@@ -88,17 +88,17 @@ class Followers:
                 return
 
     def _send_more(self, peer: str, progress: Progress) -> None:
-        """After an answer, send entries only: an answer to an answer could go on for ever, and double each time."""
+        """Send more entries after a response, but no heartbeat: those could bounce forever and double each time."""
         journal = self._place.journal
         has_more = journal.base_index < progress.next_index <= journal.last_index
         may_send = progress.may_send and self._configuration.may_send(peer)
         if has_more and may_send and self._restoration.may_send(peer, progress.next_index):
             self.send_entries(peer, progress)
 
-    # Answers
+    # Responses
 
     def on_ack(self, peer: str, message: wire.Ack) -> None:
-        """A follower answers entries, in this node's term."""
+        """Handle an AppendEntries response, ignoring those from other terms."""
         is_old = message.term != self._raft.term and self._place.corrections.term_tagged_acks
         progress = self._configuration.progress.get(peer)
         if not self._raft.is_leader or is_old or progress is None:
@@ -111,14 +111,15 @@ class Followers:
             self._note_durable(peer, progress, message)
             self._send_more(peer, progress)
         elif progress.refuse(message.next_index, message.round, self._round):
-            self._raft.note_durable(peer, progress.acked)  # less than before, if it has lost some
+            self._raft.note_durable(peer, progress.acked)  # lower than before if the follower lost entries
             self._round += 1
             self._send_more(peer, progress)
 
     def on_echo(self, peer: str, message: wire.Ack) -> bool:
-        """Take an answer if nothing follows from it but that its sender still follows; whether it was one.
+        """Handle a response on the fast path if it only confirms leadership. Return whether it was handled.
 
-        What it has is committed already, as when the last of many answers, and there is nothing to send it.
+        That is the case if it acknowledges only committed entries, as the slowest follower's response does, and there
+        is nothing to send to the follower.
         """
         progress, raft = self._configuration.progress.get(peer), self._raft
         if progress is None or not raft.is_leader or message.term != raft.term or not message.is_success:
@@ -132,7 +133,7 @@ class Followers:
         return True
 
     def on_snapshot_ack(self, peer: str, message: wire.SnapshotAck) -> None:
-        """A follower answers a part of a snapshot."""
+        """Handle an InstallSnapshot response."""
         progress = self._configuration.progress.get(peer)
         if self._raft.is_leader and message.term == self._raft.term and progress is not None:
             self._hear(peer, progress, message.round, message.room)
@@ -150,12 +151,12 @@ class Followers:
             self.settle_reads()
 
     def _note_durable(self, peer: str, progress: Progress, message: wire.Ack) -> None:
-        """A follower has everything below the next index on its disk; the commit rule counts that."""
+        """Advance a follower's match index, which the commit rule counts."""
         progress.accept(message.next_index, message.round)
         self._raft.note_durable(peer, progress.acked)
 
     def settle_reads(self) -> None:
-        """Answer the reads whose round a majority has answered."""
+        """Complete the reads whose round a majority has acknowledged."""
         if not self.reads.is_under_way:
             return
         members, progress = self._configuration.members, self._configuration.progress
@@ -165,7 +166,7 @@ class Followers:
         self.reads.settle(answered, self._raft.applied_index)
 
     def note_contact(self) -> None:
-        """Count how long ago each other voter answered; called every second on a leader."""
+        """Record the time since each other voter last responded. Called every second on the leader."""
         moment = now()
         for name in self._configuration.members.voters:
             if name != self._place.name:

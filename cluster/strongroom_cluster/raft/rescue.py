@@ -1,13 +1,13 @@
-"""Recovery when a majority of a cluster is gone for good: an operator says who the members are.
+"""Recovery from permanent quorum loss: an operator specifies the members in `peers.json`.
 
-`peers.json` in the storage folder, as Vault reads it: `[{"id": "...", "address": "host:port", "non_voter": false}]`. At
-the next start it replaces the members, and only them: the log stays as it is. An election among the new members then
-does what it always does: whoever has the newest log wins, and all of it counts as committed. Nothing that any survivor
-has and that was ever acknowledged is lost by that, however different the ends of their logs are. (Taking every log for
-committed where it lies would make two survivors differ for ever.)
+The file is in the storage directory and has Vault's format: `[{"id": "...", "address": "host:port", "non_voter":
+false}]`. At the next start it replaces the configuration and leaves the log unchanged. A normal election among the new
+members follows: the most up-to-date log wins and is committed in full. No acknowledged entry that any survivor holds is
+lost, however much their log tails differ. (Treating each local log as committed would make survivors diverge
+permanently.)
 
-The new members are in force from the start, by a file beside the log, and until the log holds members that are newer
-than the old ones: each rescue counts up the members' generation. The first leader writes them there.
+A file next to the log keeps the new configuration in effect from startup until the log holds one of a newer generation
+than the replaced one. Each recovery increases the generation. The first leader appends the configuration to the log.
 """
 
 import json
@@ -35,34 +35,34 @@ _log = structlog.get_logger("strongroom.raft")
 
 PEERS: Final = "peers.json"
 APPLIED: Final = "peers.json.applied"
-# Beside the log, or where Vault has its raft folder below the path that the configuration names.
+# Next to the log, or in `raft/` under the configured path, where Vault expects it.
 _PLACES: Final = (Path(PEERS), Path("raft", PEERS))
 RESCUE: Final = "rescue"
 
-PEERS_BYTES_MAX: Final = 1 << 20  # all members with the longest names
+PEERS_BYTES_MAX: Final = 1 << 20  # fits the maximum number of members with the longest names
 _FORMAT: Final = 1
 _CRC_BYTES: Final = 4
 _KEYS: Final = frozenset({"id", "address", "non_voter"})
 
 
 class RescueRefused(ClusterError):
-    """The members cannot be replaced as the operator says. Names the file and what is wrong."""
+    """A recovery is not possible. The message names the file and the problem."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rescue:
-    """Members in force against those of the log, as long as these are of generation `replaced` or older."""
+    """A configuration that overrides the log's for as long as that has generation `replaced` or older."""
 
     members: Members
     replaced: int
 
     def is_over(self, members: Members) -> bool:
-        """Whether members that the log or the store holds are newer than what was replaced."""
+        """Return whether a configuration from the log or the store is newer than the replaced one."""
         return members.generation > self.replaced
 
 
 def find_peers(folder: Path) -> Path | None:
-    """The operator's file, None if there is none. Raises RescueRefused if there are two."""
+    """Return the path of `peers.json`, or None if there is none. Raises RescueRefused if there are two."""
     found = [folder / place for place in _PLACES if (folder / place).exists()]
     if len(found) > 1:
         raise RescueRefused(f"there are both {found[0]} and {found[1]}: keep one")
@@ -70,7 +70,7 @@ def find_peers(folder: Path) -> Path | None:
 
 
 def read_peers(path: Path, node_id: str) -> Members:
-    """The members that an operator wrote down. Raises RescueRefused unless they make sense and this node is one."""
+    """Parse `peers.json`. Raises RescueRefused unless it is valid and includes this node."""
     if path.stat().st_size > PEERS_BYTES_MAX:
         raise RescueRefused(f"{path} is larger than {PEERS_BYTES_MAX} bytes")
     try:
@@ -97,7 +97,7 @@ def read_peers(path: Path, node_id: str) -> Members:
 
 
 def _peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
-    """Id, address and whether it votes. Raises RescueRefused."""
+    """Return an entry's node ID, its address and whether it is a voter. Raises RescueRefused."""
     match peer:
         case dict() if unknown := sorted(peer.keys() - _KEYS):
             raise RescueRefused(
@@ -120,10 +120,10 @@ def _peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
 
 
 def begin_rescue(folder: Path, node_id: str, known: Members, last_index: int, now: float) -> None:
-    """On start: if an operator has replaced the members, put that beside the log, durably, and the file away.
+    """Persist the configuration from `peers.json`, if present, next to the log and rename the file. Call at startup.
 
-    `known` is what the log or the store holds, `now` in Unix seconds. Doing it again after a crash does the same.
-    Raises RescueRefused.
+    `known` is the configuration in the log or the store, and `now` is in Unix seconds. Repeating the call after a crash
+    is safe. Raises RescueRefused.
     """
     path = find_peers(folder)
     if path is None:
@@ -131,7 +131,8 @@ def begin_rescue(folder: Path, node_id: str, known: Members, last_index: int, no
     members = read_peers(path, node_id)
     if not known.voters:
         raise RescueRefused(f"{path}: this node has no data of a cluster that could be recovered; remove the file")
-    # Time makes it newer than what another survivor was rescued with before, whose log this node may not have.
+    # The timestamp makes this generation newer than that of an earlier recovery on another survivor, whose log this
+    # node may not have.
     generation = max(known.generation + 1, int(now))
     members = Members(members.voters, members.learners, generation, known.format)
     body = codec.pack([_FORMAT, encode_members(members), known.generation])
@@ -149,9 +150,9 @@ def begin_rescue(folder: Path, node_id: str, known: Members, last_index: int, no
 
 
 def load_rescue(folder: Path, stored: Members) -> Rescue | None:
-    """The rescue that is not over by what the store holds. Raises RescueRefused if it cannot be read.
+    """Return the recovery in progress, or None if there is none or the stored configuration supersedes it.
 
-    Without it this node would go back to members that are gone.
+    Raises RescueRefused if its file is corrupt: without it, this node would revert to members that no longer exist.
     """
     path = folder / RESCUE
     try:
@@ -177,7 +178,7 @@ def load_rescue(folder: Path, stored: Members) -> Rescue | None:
 
 
 def end_rescue(folder: Path) -> None:
-    """The store holds newer members: they count from now on, whatever they become."""
+    """Delete the recovery file once the store holds a newer configuration, which takes precedence from now on."""
     (folder / RESCUE).unlink(missing_ok=True)
     sync_folder(folder)
     _log.info("members replaced by an operator are in the log")

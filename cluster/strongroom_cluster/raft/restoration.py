@@ -1,12 +1,12 @@
-"""Another state in the place of everything: on every node, or on none.
+"""Atomic restore: replace the entire state on every node or on none.
 
-A restored state is too large for an entry of the log. As a snapshot of the leader it would be one that no majority
-has: if that leader died, its node would hold a state that never was, and have thrown away what it promised to keep. So
-the leader first gives the state to the others, who keep it beside their store (it is *staged*). Once a majority has it,
-one entry says that it counts from there on. That entry is like any other, committed or not, for all alike; and a node
-takes it into its log only if it has the staged state, so that whoever must apply it can.
+A restored state is too large for a log entry. Installing it as the leader's snapshot would be unsafe, because no
+majority has it: if that leader crashed, it would hold an uncommitted state and would have discarded acknowledged
+entries. So the leader first sends the state to its peers, which *stage* it next to their store. Once a majority has
+staged it, the leader appends a restore entry, which commits like any other. A node accepts that entry only if it has
+the staged state, so every node that must apply the entry can.
 
-Nothing changes before: the cluster goes on meanwhile, and what was staged for nothing is thrown away.
+Until then the cluster operates normally. A staged state that goes unused is deleted.
 """
 
 from collections.abc import Callable
@@ -26,45 +26,46 @@ from strongroom_cluster.raft.syncobj import Library
 
 _log = structlog.get_logger("strongroom.raft")
 
-# What is sent at a time, and what may be on the way to one node: it is read and sealed on the event loop, beside
-# everything else, so small pieces, and few; on a line of 50 ms it still comes to 10 MB/s.
+# Chunk size and in-flight limit per node. Both are small because chunks are read and encrypted on the event loop. With
+# a 50 ms round trip, they still allow 10 MB/s.
 PART_BYTES: Final = 64 << 10
 WINDOW_BYTES: Final = 8 * PART_BYTES
 
-# Without any node taking anything for so long, a restore is given up: slow disks sync a gigabyte in less.
+# A restore is aborted if no node makes progress for this long. Even slow disks sync a gigabyte in less.
 IDLE_SECONDS_MAX: Final = 60.0
-# A majority is enough. Others that are taking parts are waited for so long, or they would be sent everything again as a
-# snapshot, and after a restore of other keys could not even be reached. One that is silent for so many rounds is not.
+# A majority is enough, but the leader waits this long for other nodes that are still receiving. Otherwise they would
+# need a full snapshot, and would be unreachable after a restore that changes the keys. It does not wait for a node that
+# has not responded for `QUIET_ROUNDS_MAX` rounds.
 STRAGGLER_SECONDS_MAX: Final = 300.0
 QUIET_ROUNDS_MAX: Final = 20
-# A node that could not keep a state (its disk is full) is asked again after so long, if the log needs it to.
+# Retry delay for a node that could not stage a state (its disk is full), if the state is still needed.
 REFUSED_SECONDS: Final = 5.0
-# A staged state that nobody has spoken of for so long, and no entry names, is thrown away.
+# A staged state is deleted after this much inactivity, unless a log entry refers to it.
 FORGOTTEN_SECONDS: Final = 600.0
 
 Settled = Callable[[int | None], None]
 
 
 class Node(Protocol):
-    """What a restoration needs of the consensus core."""
+    """The part of the consensus core that a restore uses."""
 
     @property
     def wake(self) -> Callable[[], None]:
-        """Asks for a pump."""
+        """Return the callback that schedules a pump."""
         ...
 
     @property
     def may_propose(self) -> bool:
-        """Whether entries may be appended now."""
+        """Return whether entries may be appended now."""
         ...
 
     def append(self, data: bytes, settled: Settled) -> int:
-        """Put an entry into the log; its index."""
+        """Append an entry and return its index."""
         ...
 
 
 class _Order(NamedTuple):
-    """A restore that was asked for here and is not in the log yet."""
+    """A restore that was requested on this node and is not in the log yet."""
 
     stage: bytes
     term: int
@@ -77,7 +78,7 @@ class _Order(NamedTuple):
 class _Sending:
     stage: bytes
     outgoing: Outgoing
-    quiet_rounds: int = 0  # without an answer
+    quiet_rounds: int = 0  # rounds without a response
 
 
 @dataclass(slots=True)
@@ -86,13 +87,13 @@ class _Incoming:
     peer: str
     term: int
     writer: StageWriter
-    offset: int = 0  # received
+    offset: int = 0  # bytes received
     stored: int = 0
     is_finishing: bool = False
 
 
 class Restoration:
-    """Both sides of a restore: the leader's, who has others stage a state, and theirs."""
+    """Both sides of a restore: the leader distributes a state and the followers stage it."""
 
     def __init__(self, place: Place, raft: Library, configuration: Configuration, node: Node) -> None:
         self._place = place
@@ -101,7 +102,7 @@ class Restoration:
         self._stages = place.machine.stages
         self._node = node
         self._order: _Order | None = None
-        self._moved = 0.0  # when a node last took something
+        self._moved = 0.0  # when a node last made progress
         self._majority_since: float | None = None
         self._sending: dict[str, _Sending] = {}
         self._holders: dict[str, set[bytes]] = {}
@@ -109,20 +110,20 @@ class Restoration:
         self._incoming: _Incoming | None = None
         self._heard = now()
 
-    # What the node asks
+    # Interface for the core
 
     @property
     def is_under_way(self) -> bool:
-        """Whether a restore was asked for here that is not decided yet, or is in the log and not applied."""
+        """Return whether a restore is being staged from this node, or is in the log and not yet applied."""
         return self._order is not None or bool(self._place.journal.restores)
 
     def begin(
         self, stage: bytes, settled: Settled, appended: Callable[[int], None], failed: Callable[[str], None]
     ) -> None:
-        """Have a staged state restored.
+        """Start restoring a staged state.
 
-        Either `failed` is called with the reason, and nothing has changed or will; or `appended` with the index of the
-        entry, and `settled` once its fate is known. Raises ProposalRefused.
+        On failure, `failed` is called with the reason and the state stays unchanged. Otherwise `appended` is called
+        with the entry's index, and `settled` once the outcome is known. Raises ProposalRefused.
         """
         if not self._node.may_propose:
             raise ProposalRefused("this node does not lead")
@@ -137,7 +138,7 @@ class Restoration:
         self._node.wake()
 
     def end(self, reason: str) -> None:
-        """Give up what was asked for here, unless it is in the log already."""
+        """Abort the requested restore, unless it is already in the log."""
         order, self._order = self._order, None
         if order is None:
             return
@@ -149,7 +150,7 @@ class Restoration:
         order.failed(reason)
 
     def pump(self, moment: float) -> None:
-        """Go on with what was asked for here; throw away what nobody asks for any more."""
+        """Advance the requested restore and delete abandoned staged states."""
         for peer in [peer for peer in self._sending if peer not in self._configuration.progress]:
             self._stop(peer)
         if self._order is not None:
@@ -159,7 +160,7 @@ class Restoration:
             self.tidy()
 
     def tidy(self) -> None:
-        """Throw away the states that nothing leads to."""
+        """Delete the staged states that no log entry or requested restore refers to."""
         needed = {stage for _, stage in self._place.journal.restores}
         if self._order is not None:
             needed.add(self._order.stage)
@@ -191,32 +192,32 @@ class Restoration:
         elif moment - self._moved > IDLE_SECONDS_MAX:
             self.end(f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - held))}")
 
-    # The leader's side
+    # Leader side
 
     def began_term(self) -> None:
-        """Nothing is known of the others any more."""
+        """Reset the peers' staging progress for a new term."""
         for peer in list(self._sending):
             self._stop(peer)
         self._holders.clear()
         self._refused.clear()
 
     def lost(self, peer: str) -> None:
-        """A connection is gone; its node may come back with less than it had."""
+        """Reset the staging progress of a disconnected peer, which may return without its staged state."""
         self._stop(peer)
         self._holders.pop(peer, None)
         self._refused.pop(peer, None)
         if self._incoming is not None and self._incoming.peer == peer:
-            self._drop_incoming()  # its sender begins anew, too
+            self._drop_incoming()  # the sender also starts over
 
     def before_apply(self) -> None:
-        """A staged state is about to take the store's place: nobody may be sent either of them any more."""
+        """Stop sending both staged states and snapshots, because a staged state is about to replace the store."""
         for peer in list(self._sending):
             self._stop(peer)
         for progress in self._configuration.progress.values():
             progress.end_snapshot()
 
     def sendable(self, peer: str, entries: tuple[wire.LogEntry, ...]) -> tuple[wire.LogEntry, ...]:
-        """The entries that a node can take: none from a restore on whose state it lacks."""
+        """Return the entries up to, but excluding, the first restore whose state the peer has not staged."""
         if self._place.journal.restores:
             for at, entry in enumerate(entries):
                 if not self.may_send(peer, entry[1]):
@@ -224,12 +225,12 @@ class Restoration:
         return entries
 
     def may_send(self, peer: str, index: int) -> bool:
-        """Whether a node can take the entry at an index."""
+        """Return whether a peer can accept the entry at `index`."""
         held = self._holders.get(peer, ())
         return all(at != index or stage in held for at, stage in self._place.journal.restores)
 
     def send(self, peer: str, progress: Progress, number: int) -> None:
-        """Send the parts of a state that a node lacks, as the window allows."""
+        """Send the chunks of a state that a peer lacks, as far as the window allows."""
         stage = self._lacking(peer, progress)
         sending = self._sending.get(peer)
         if sending is not None and sending.stage != stage:
@@ -246,7 +247,7 @@ class Restoration:
 
     def _lacking(self, peer: str, progress: Progress) -> bytes | None:
         if progress.snapshot is not None or progress.next_index <= self._place.journal.base_index:
-            return None  # it is getting the whole store, and what is in the log comes after that
+            return None  # it is receiving a snapshot, which must precede the log entries
         if now() - self._refused.get(peer, float("-inf")) < REFUSED_SECONDS:
             return None
         wanted = [stage for _, stage in self._place.journal.restores]
@@ -281,7 +282,7 @@ class Restoration:
             self._node.wake()
             return
         if message.stage in self._holders.get(peer, ()):
-            # It had it and has it no more; the entry that needs it is not in its log either.
+            # The peer has lost the staged state, so the restore entry is not in its log either.
             self._holders[peer].discard(message.stage)
             progress.restart(progress.acked + 1)
         sending = self._sending.get(peer)
@@ -296,10 +297,10 @@ class Restoration:
         if sending is not None:
             sending.outgoing.reader.close()
 
-    # The follower's side
+    # Follower side
 
     def admit(self, peer: str, message: wire.Append) -> wire.Append:
-        """What of a message can be taken into the log: nothing from a restore on whose state is not here."""
+        """Return the message, truncated before the first restore entry whose state is not staged on this node."""
         for at, (data, index, _) in enumerate(message.entries):
             if data[0] == wire.KIND_RESTORE and index > self._place.journal.base_index:
                 stage = data[1:]
@@ -309,7 +310,7 @@ class Restoration:
         return message
 
     def receive(self, peer: str, message: wire.StagePart | wire.StageAck | wire.StageEnd) -> None:
-        """Take a message about a staged state."""
+        """Handle a message about a staged state."""
         if isinstance(message, wire.StageAck):
             self._on_ack(peer, message)
         elif message.term != self._raft.term or self._raft.leader != peer or self._raft.is_leader:
@@ -344,7 +345,7 @@ class Restoration:
         incoming.writer.write(part.data, lambda error: self._stored(peer, part, incoming, error))
 
     def _drop_incoming(self) -> None:
-        """Throw away what has not come to its end."""
+        """Discard the incoming state unless its last chunk has arrived."""
         incoming = self._incoming
         if incoming is not None and not incoming.is_finishing:
             incoming.writer.close()
@@ -378,7 +379,7 @@ class Restoration:
         self._answer(peer, wire.StageAck(part.term, part.stage, 0, False, True, part.round))
 
     def _wants(self, peer: str, part: wire.StagePart, incoming: _Incoming) -> None:
-        """Ask on from what is kept, so that a slow disk slows the sender."""
+        """Acknowledge only the stored bytes, so that a slow disk throttles the sender."""
         self._answer(peer, wire.StageAck(part.term, part.stage, incoming.stored, False, False, part.round))
 
     def _answer(self, peer: str, message: wire.StageAck) -> None:

@@ -1,7 +1,7 @@
-"""Copies of the whole store as a stream: versioned, hashed, read from one moment while the store goes on.
+"""The snapshot stream: a versioned, hashed, point-in-time copy of the store, read while writes continue.
 
-Stream: magic (8) | version (4) | index (8) | term (8), then blocks of length (4) | msgpack `[key, record, ...]`, then
-a block of length 0 and the SHA-256 of everything before it. Records are as the store has them: ciphertext.
+Format: magic (8) | version (4) | index (8) | term (8), then blocks of length (4) | msgpack `[key, record, ...]`, then a
+block of length 0 and the SHA-256 of everything before it. Records are copied as stored, so they are ciphertext.
 """
 
 import hashlib
@@ -18,29 +18,29 @@ VERSION: Final = 1
 _HEAD: Final = Struct(">8sIQQ")
 _LENGTH: Final = Struct(">I")
 BLOCK_BYTES: Final = 256 << 10
-# One record of the largest size and its envelope, beside a full block.
+# A full block plus the largest record and its envelope.
 _BLOCK_BYTES_MAX: Final = 4 << 20
 _pack = msgpack.Packer(use_bin_type=True).pack
 
 
 class SnapshotInvalid(ClusterError):
-    """A snapshot is damaged, cut short, or of another version."""
+    """A snapshot is corrupt, truncated, or has an unsupported version."""
 
 
 class Moment(Protocol):
-    """A read-only view of a store that does not change; keys in order."""
+    """A read-only, point-in-time view of a store, ordered by key."""
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
-        """All keys and records."""
+        """Iterate over all keys and records."""
         ...
 
     def close(self) -> None:
-        """Let go of it."""
+        """Release the view."""
         ...
 
 
 def stream(items: Iterator[tuple[bytes, bytes]], index: int, term: int) -> Iterator[bytes]:
-    """The stream of a store at (index, term), in pieces of about a block."""
+    """Yield the snapshot stream of a store at (index, term), in chunks of about one block."""
     digest = hashlib.sha256()
     head = _HEAD.pack(MAGIC, VERSION, index, term)
     digest.update(head)
@@ -68,7 +68,7 @@ def _block(flat: list[bytes], update: Callable[[bytes], None]) -> bytes:
 
 
 class Meter:
-    """Knows how long the stream of records is before it is made."""
+    """Computes the length of a snapshot stream without producing it."""
 
     def __init__(self) -> None:
         self.size = _HEAD.size
@@ -77,7 +77,7 @@ class Meter:
         self._packed = 0
 
     def add(self, key: bytes, record: bytes) -> None:
-        """The next record of the stream."""
+        """Count the next record."""
         short, long = len(key), len(record)
         self._payload += short + long
         self._packed += short + long + _mark_bytes(short) + _mark_bytes(long)
@@ -86,7 +86,7 @@ class Meter:
             self._close()
 
     def total(self) -> int:
-        """The length, once all records were read."""
+        """Return the stream's length. Call after all records have been added."""
         if self._parts:
             self._close()
         return self.size + _LENGTH.size + hashlib.sha256().digest_size
@@ -98,14 +98,14 @@ class Meter:
 
 
 def _mark_bytes(size: int) -> int:
-    """Of a byte string in msgpack: a mark, and the length in one, two or four bytes."""
+    """Return the size of a msgpack bin header: a type byte and a length of one, two or four bytes."""
     return 2 if size < 1 << 8 else 3 if size < 1 << 16 else 5
 
 
 class Parser:
-    """Reads a stream in pieces of any size. `take` gives what can be stored; `is_whole` says that the hash was right.
+    """An incremental parser of snapshot streams. `take` returns records to store; `is_whole` means the hash matched.
 
-    Nothing that was taken may be used before that.
+    The records must not be used until `is_whole` is true.
     """
 
     def __init__(self) -> None:
@@ -116,7 +116,7 @@ class Parser:
         self._last_key = b""
 
     def take(self, data: bytes) -> list[tuple[bytes, bytes]]:
-        """The records that are complete now, in the order of their keys. Raises SnapshotInvalid."""
+        """Parse a chunk and return the records that it completes, in key order. Raises SnapshotInvalid."""
         buffer = self._buffer
         buffer += data
         if self.index < 0:
@@ -171,9 +171,9 @@ class Parser:
 
 
 class StreamReader:
-    """A `SnapshotReader` over a moment: produces the stream as it is asked for, and keeps only what may be asked again.
+    """A `SnapshotReader` that produces the stream on demand and buffers only what may have to be resent.
 
-    `read` may go back to what was read and not passed by `SNAPSHOT_WINDOW_BYTES` yet, or to the beginning.
+    `read` can rewind by up to `window_bytes` from the buffer. Rewinding further restarts the stream.
     """
 
     def __init__(self, moment: Moment, index: int, term: int, window_bytes: int) -> None:
@@ -189,7 +189,7 @@ class StreamReader:
         self._is_done = False
 
     def read(self, offset: int, size: int) -> tuple[bytes, bool]:
-        """The bytes at an offset and whether they are the last."""
+        """Return up to `size` bytes at `offset`, and whether they are the last."""
         if offset < self._kept_from:
             self._restart()
         while not self._is_done and self._kept_from + len(self._kept) <= offset + size:
@@ -207,5 +207,5 @@ class StreamReader:
         return data, self._is_done and start + size >= len(self._kept)
 
     def close(self) -> None:
-        """Let go of the moment."""
+        """Release the underlying view."""
         self._moment.close()

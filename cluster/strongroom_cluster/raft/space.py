@@ -1,10 +1,11 @@
-"""What a disk without space means for a node and for its cluster. Pure: times and sizes are passed in.
+"""The rules for low and full disks on a node and in its cluster. No I/O: times and sizes are passed in.
 
-While a leader's disk has less than a reserve left, it takes no new commands, so that what is on its way can still be
-written and applied everywhere, and reads go on. A node whose journal or store cannot grow any more (something else took
-the reserve, or a quota did) acknowledges and applies nothing more and tries again on a timer; it takes no entries
-meanwhile, does not campaign, and is handed no leadership. All say how they stand in their answers. A leader without
-space hands over if those with space can go on without it; if they cannot, it stays, for then reads at least go on.
+While a leader has less than the reserve free, it rejects new commands. In-flight entries can then still be written and
+applied everywhere, and reads continue. If a node's journal or store cannot grow (another program used the reserve, or a
+quota applies), the node stops acknowledging and applying, and retries on a timer. Meanwhile it accepts no entries, does
+not campaign, and is not chosen for a leadership transfer. Followers report their disk status in their responses. A
+leader without space transfers leadership if the nodes with space form a quorum. Otherwise it remains leader, so that
+reads continue.
 """
 
 from collections.abc import Iterable, Mapping
@@ -12,78 +13,79 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Final
 
-# What may be on its way: two commands, a window of entries and a segment of the journal, several times over.
+# Several times what can be in flight: two commands, a window of entries and a journal segment.
 RESERVE_BYTES: Final = 64 << 20
-# On a small disk that would leave nothing to use; a fifth of it still holds a segment and what is on its way.
+# On a small disk the full reserve would leave no usable space. A fifth still holds a segment and in-flight data.
 _RESERVE_DIVISOR: Final = 5
-# A quarter more must be free before commands are taken again, but no more than a segment, which comes and goes.
+# Hysteresis: commands resume with a quarter more than the reserve free. The margin is capped at one journal segment,
+# the amount by which usage fluctuates.
 _MARGIN_DIVISOR: Final = 4
 _MARGIN_BYTES_MAX: Final = 16 << 20
 
-# Soon enough for an operator who has just made room, and rare enough to cost nothing.
+# Short enough for an operator who has just freed space, and long enough to cost nothing.
 RETRY_SECONDS: Final = 1.0
 
-# A handover that failed is not tried again at once: it interrupts the work of the active node.
+# Delay before retrying a failed leadership transfer, because each attempt interrupts the active node.
 HANDOVER_PAUSE_SECONDS: Final = 10.0
 
 
 def fitting_reserve(disk_bytes: int) -> int:
-    """The reserve for a disk of that size."""
+    """Return the reserve for a disk of `disk_bytes`."""
     return min(RESERVE_BYTES, disk_bytes // _RESERVE_DIVISOR)
 
 
 class Part(StrEnum):
-    """What of a node can be full."""
+    """A component of a node that can run out of space."""
 
     JOURNAL = "journal"
     STORE = "store"
 
 
 class Room(IntEnum):
-    """How a node stands; its values travel in answers to the leader."""
+    """A node's disk status. The values are sent in responses to the leader."""
 
     PLENTY = 0
-    LOW = 1  # it goes on with what is on its way
-    NONE = 2  # it takes nothing
+    LOW = 1  # still accepts in-flight entries
+    NONE = 2  # accepts no entries
 
     @classmethod
     def of(cls, value: int) -> "Room":
-        """The value in a message; one that this program does not know yet is no space."""
+        """Convert the value in a message. An unknown value from a newer version means no space."""
         return cls(min(value, cls.NONE))
 
 
 @dataclass(slots=True)
 class Space:
-    """How the disk of this node stands, which parts are full, and when each may be tried again."""
+    """This node's disk status, the components that are full, and when to retry each."""
 
     reserve_bytes: int = RESERVE_BYTES
     is_low: bool = False  # whether less than the reserve is free
-    free_bytes: int = 0  # when it was looked at last
+    free_bytes: int = 0  # at the last check
     _again_at: dict[Part, float] = field(default_factory=dict)
 
     @property
     def needed_bytes(self) -> int:
-        """How much has to be free before commands are taken again."""
+        """Return the free space required before commands are accepted again."""
         return self.reserve_bytes + min(self.reserve_bytes // _MARGIN_DIVISOR, _MARGIN_BYTES_MAX)
 
     @property
     def is_full(self) -> bool:
-        """Whether some part could not grow when it was tried last."""
+        """Return whether any component ran out of space on its last write."""
         return bool(self._again_at)
 
     @property
     def room(self) -> Room:
-        """How the disk stands."""
+        """Return the disk status."""
         if self._again_at:
             return Room.NONE
         return Room.LOW if self.is_low else Room.PLENTY
 
     def may_try(self, part: Part, now: float) -> bool:
-        """Whether a part has space, or it is time to see."""
+        """Return whether a component has space or is due for a retry."""
         return not self._again_at or self._again_at.get(part, now) <= now
 
     def note(self, part: Part, now: float, *, is_full: bool) -> bool:
-        """Take note of how a try ended; whether that is news."""
+        """Record the result of a write and return whether the component's status changed."""
         was_full = part in self._again_at
         if is_full:
             self._again_at[part] = now + RETRY_SECONDS
@@ -92,7 +94,7 @@ class Space:
         return is_full is not was_full
 
     def note_free(self, free_bytes: int) -> bool:
-        """Take note of how much is free; whether that changes anything."""
+        """Record the free space and return whether `is_low` changed."""
         was_low = self.is_low
         self.free_bytes = free_bytes
         self.is_low = free_bytes < (self.needed_bytes if was_low else self.reserve_bytes)
@@ -101,16 +103,16 @@ class Space:
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """What a leader can expect. `is_short`: for want of space no commands should be taken."""
+    """The cluster's disk status as the leader sees it. `is_short` means that commands should be rejected."""
 
     is_short: bool = False
-    can_do_without: bool = False  # the others can commit without this node
+    can_do_without: bool = False  # the other voters can commit without this node
 
 
 def shortage(name: str, own: Space, others: Mapping[str, Room]) -> str:
-    """The reason for those whose writes a leader refuses: on which disks how much must be free.
+    """Describe how much space must be free on which nodes, for clients whose writes are rejected.
 
-    Others do not say how large their disks are, but none needs more than a large one does.
+    Peers do not report their disk size, so the message uses the largest reserve for them.
     """
     if own.room is not Room.PLENTY:
         return f"{_mebibytes(own.needed_bytes)} MiB must be free on {name}, {own.free_bytes >> 20} MiB are"
@@ -119,12 +121,12 @@ def shortage(name: str, own: Space, others: Mapping[str, Room]) -> str:
 
 
 def _mebibytes(size: int) -> int:
-    """Rounded up: what is asked for must be enough."""
+    """Convert bytes to MiB, rounding up so that freeing the stated amount is enough."""
     return -(-size >> 20)
 
 
 def look(voters: int, own: Room, others: Iterable[Room]) -> Outlook:
-    """The outlook of a leader that votes; `others` says how each other voter within reach stands."""
+    """Return the outlook of a leader that is a voter. `others` holds the disk status of each other reachable voter."""
     majority = voters // 2 + 1
     within_reach = list(others)
     with_space = within_reach.count(Room.PLENTY)

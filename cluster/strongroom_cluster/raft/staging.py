@@ -1,9 +1,9 @@
-"""Staged states on disk: beside the store until an entry of the log puts one in its place.
+"""Staged states on disk, held next to the store until a restore entry installs one.
 
-`staged/<id>/` holds two copies of an LMDB file, because a store and its checkpoint must not share one: `checkpoint/`
-becomes the newest checkpoint, `live/` the live store. So what happens when the entry is applied is a few renames,
-however large the state is. A crash at any step leaves the store before or the one after: the checkpoint is in place
-before the live store goes, and an intent makes the next start build the live store from it.
+`staged/<id>/` holds two copies of an LMDB file, because a store and its checkpoint must not share one. `checkpoint/`
+becomes the latest checkpoint and `live/` the live store. Applying the entry therefore takes a few renames, however
+large the state is. A crash at any step leaves either the old or the new store: the checkpoint is in place before the
+live store is replaced, and an intent file tells the next start to rebuild the live store from it.
 """
 
 import asyncio
@@ -38,9 +38,9 @@ _RECEIVED: Final = "received"
 BUILT: Final = "built"
 UPLOAD: Final = "upload"
 
-# What must stay free on the disk: a full one would stop the journal, and with it the node. 64 segments of it.
+# Space that must stay free (64 journal segments). A full disk would stop the journal, and with it the node.
 SPARE_BYTES: Final = 1 << 30
-# So much is written between two looks at the disk, and two syncs, so that the disk is never busy with it for long.
+# Bytes written between syncs and free space checks, so that no sync occupies the disk for long.
 _STRIDE_BYTES: Final = 16 << 20
 
 _APPLIED: Final = Struct(">QQ")
@@ -48,11 +48,11 @@ Stored = Callable[[BaseException | None], None]
 
 
 class StageRefused(ClusterError):
-    """A state cannot be staged here; the message says why."""
+    """A state cannot be staged on this node. The message gives the reason."""
 
 
 def finish_restoration(folder: Folder) -> None:
-    """On start: go on with a restore that a crash interrupted; throw away what was not staged to its end.
+    """Complete a restore that a crash interrupted and delete partially staged states. Call at startup.
 
     Raises JournalDamaged.
     """
@@ -69,14 +69,14 @@ def finish_restoration(folder: Folder) -> None:
         raise JournalDamaged(f"{intent} is damaged; let the node rejoin its cluster with an empty folder") from error
     if index in checkpoints(folder.path):
         shutil.rmtree(folder.live, ignore_errors=True)
-        (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: the checkpoint is to be taken
+        (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
         sync_folder(folder.path)
     intent.unlink()
     sync_folder(folder.path)
 
 
 def require_space(folder: Path, needed_bytes: int = 0) -> None:
-    """Raise StageRefused unless so much would leave enough for the journal."""
+    """Raise StageRefused unless writing `needed_bytes` would leave enough space for the journal."""
     free = shutil.disk_usage(folder).free
     if free - needed_bytes < SPARE_BYTES:
         raise StageRefused(
@@ -87,7 +87,7 @@ def require_space(folder: Path, needed_bytes: int = 0) -> None:
 
 @contextmanager
 def _refusing() -> Iterator[None]:
-    """Raise StageRefused for want of space, of which a quota may leave less than the disk has."""
+    """Translate StoreFull to StageRefused. A quota can allow less than the disk's free space."""
     try:
         yield
     except StoreFull as error:
@@ -95,11 +95,11 @@ def _refusing() -> Iterator[None]:
 
 
 class StageDraft:
-    """A state in the making. Belongs to one thread at a time."""
+    """A state that is being staged. Only one thread may use it at a time."""
 
     def __init__(self, staged: Path, name: str) -> None:
         self.folder = staged / name
-        self.whole = self.folder / _CHECKPOINT  # has the state once it is finished
+        self.whole = self.folder / _CHECKPOINT  # holds the state once it is finished
         shutil.rmtree(self.folder, ignore_errors=True)
         (self.folder / _LIVE).mkdir(mode=0o700, parents=True)
         (self.folder / _CHECKPOINT).mkdir(mode=0o700)
@@ -107,14 +107,14 @@ class StageDraft:
         self._since_look = _STRIDE_BYTES
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
-        """Write records, all in the order of their keys. Raises StageRefused when the disk gets full."""
+        """Append records, which must be in key order. Raises StageRefused if the disk fills up."""
         self._look()
         with _refusing():
             self.store.append(records)
         self._since_look += sum([len(key) + len(record) for key, record in records])
 
     def put(self, changes: Iterable[Change]) -> None:
-        """Write a few records, wherever they belong. Raises StageRefused when the disk gets full."""
+        """Write a few records in any key order. Raises StageRefused if the disk fills up."""
         self._look()
         with _refusing():
             self.store.apply(list(changes))
@@ -126,11 +126,11 @@ class StageDraft:
             require_space(self.folder)
 
     def free_bytes(self) -> int:
-        """What the disk has left."""
+        """Return the free disk space."""
         return shutil.disk_usage(self.folder).free
 
     def finish(self) -> None:
-        """Make both copies, durably. Raises StageRefused when the disk gets full."""
+        """Create and sync both copies. Raises StageRefused if the disk fills up."""
         self.store.sync()
         self.store.close()
         file = self.folder / _CHECKPOINT / DATA_FILE
@@ -142,13 +142,13 @@ class StageDraft:
         sync_folder(self.folder)
 
     def discard(self) -> None:
-        """Throw it away. Idempotent."""
+        """Delete the draft. Idempotent."""
         self.store.close()
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
 class FileStages:
-    """The staged states of a node. Belongs to the event loop's thread; copying and receiving run on one of its own."""
+    """A node's staged states. Used on the event loop thread; copying and receiving run on a background thread."""
 
     def __init__(self, folder: Folder, backend: LMDBBackend) -> None:
         self._folder = folder.path
@@ -160,46 +160,46 @@ class FileStages:
         self._open: dict[bytes, _Shared] = {}
 
     def close(self) -> None:
-        """Wait for the thread."""
+        """Close the open states and wait for the background thread to finish."""
         for shared in list(self._open.values()):
             shared.close()
         self._executor.shutdown(wait=True)
 
-    # What consensus asks
+    # Interface for consensus
 
     def has(self, stage: bytes) -> bool:
-        """Whether a state is there, whole."""
+        """Return whether a state is completely staged."""
         return stage in self._held
 
     def receive(self, stage: bytes) -> "StageReceiver":
-        """Get ready for a state."""
+        """Open a writer for an incoming state."""
         return StageReceiver(self, stage, self._executor)
 
     def open(self, stage: bytes) -> StreamReader:
-        """A state, to be sent on."""
+        """Open a staged state for sending to a peer."""
         shared = self._open.get(stage)
         if shared is None:
             shared = self._open[stage] = _Shared(self.folder / stage.hex() / _CHECKPOINT, lambda: self._forget(stage))
         return StreamReader(shared.moment(), 0, 0, SNAPSHOT_WINDOW_BYTES)
 
     def keep(self, stages: set[bytes]) -> None:
-        """Throw away all others."""
+        """Delete all staged states except `stages`."""
         for stage in self._held - stages:
             self._held.discard(stage)
             self._close(stage)
             self._executor.submit(shutil.rmtree, self.folder / stage.hex(), ignore_errors=True)
 
     def adopt(self, draft: StageDraft, stage: bytes) -> None:
-        """Keep a finished draft under an id."""
+        """Store a finished draft under the ID `stage`."""
         draft.folder.rename(self.folder / stage.hex())
         sync_folder(self.folder)
         self._held.add(stage)
 
     def install(self, stage: bytes, index: int, term: int) -> None:
-        """Put a state in the place of everything, as the effect of the entry at `index`.
+        """Replace the store with a staged state, as the effect of the entry at `index`.
 
-        The members stay those of this cluster. Every counter of changes becomes larger than any that was seen here.
-        Raises StoreFull if there is no space to say that it counts; then nothing has changed.
+        The cluster's configuration is preserved. Every generation counter is raised above any value seen on this node.
+        Raises StoreFull without changing the store if there is no space for the intent.
         """
         self._close(stage)
         source = self.folder / stage.hex()
@@ -226,7 +226,7 @@ class FileStages:
 
 
 class _Shared:
-    """A staged store that several readers share: LMDB opens a file once in a process. `closed` is called once."""
+    """A staged store shared by several readers, because LMDB opens a file once per process. `closed` is called once."""
 
     def __init__(self, folder: Path, closed: Callable[[], None]) -> None:
         self._store = LMDBBackend(folder, read_only=True)
@@ -235,7 +235,7 @@ class _Shared:
         self._is_open = True
 
     def moment(self) -> "_SharedMoment":
-        """All of it, for one reader."""
+        """Return a view of the store for one reader."""
         self._readers += 1
         return _SharedMoment(self._store, self._release)
 
@@ -245,7 +245,7 @@ class _Shared:
             self.close()
 
     def close(self) -> None:
-        """Readers find that it is over. Idempotent."""
+        """Close the store, invalidating its readers. Idempotent."""
         if self._is_open:
             self._is_open = False
             self._store.close()
@@ -266,7 +266,7 @@ class _SharedMoment:
 
 
 class StageReceiver:
-    """A state that another node sends."""
+    """Receives and stages a state from another node."""
 
     def __init__(self, stages: FileStages, stage: bytes, executor: ThreadPoolExecutor) -> None:
         self._stages = stages
@@ -277,11 +277,11 @@ class StageReceiver:
         self._is_closed = False
 
     def write(self, data: bytes, stored: Stored) -> None:
-        """Take the next bytes."""
+        """Queue the next chunk and call `stored` with the result."""
         _then(self._executor.submit(self._put, data), stored)
 
     def finish(self, stored: Stored) -> None:
-        """Check the hash, sync, keep."""
+        """Verify the hash, sync the state and store it under its ID."""
 
         def kept(error: BaseException | None) -> None:
             draft = self._draft
@@ -295,11 +295,11 @@ class StageReceiver:
         _then(self._executor.submit(self._end), kept)
 
     def close(self) -> None:
-        """Throw away what is not kept."""
+        """Discard the state unless it has been stored under its ID."""
         self._is_closed = True
         self._executor.submit(self._discard)
 
-    # On the thread
+    # Run on the background thread
 
     def _put(self, data: bytes) -> None:
         if self._draft is None:
@@ -324,8 +324,8 @@ def _then(work: Future[None], stored: Stored) -> None:
 
 
 def complete(folder: Path, before: Backend, index: int, term: int) -> None:
-    """Give a staged store what only the entry that restores it can say. Doing it again changes nothing."""
-    # Durable step by step: who finds the index there after a power cut takes the whole tree behind it for written.
+    """Write the applied index, the configuration and new generation counters to a staged store. Idempotent."""
+    # Sync each transaction: after a power failure, the presence of the index implies that the entire tree was written.
     store = LMDBBackend(folder, is_durable=True)
     try:
         applied = _APPLIED.pack(index, term)
@@ -352,7 +352,7 @@ def _generations(backend: Backend) -> set[bytes]:
 
 
 def _clear(folder: Path, source: Path, retired: Path, index: int) -> None:
-    """Delete what an installed state leaves: its folder, the store before it, and the checkpoints of that."""
+    """Delete the leftovers of a restore: the staging directory, the previous store and its checkpoints."""
     retired.unlink(missing_ok=True)
     shutil.rmtree(source, ignore_errors=True)
     for older, path in checkpoints(folder).items():

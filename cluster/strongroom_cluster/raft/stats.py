@@ -1,4 +1,4 @@
-"""What one node of a cluster counts. Plain numbers without a lock: all of it belongs to the event loop's thread."""
+"""One node's Raft metrics. They need no lock because only the event loop thread uses them."""
 
 from dataclasses import dataclass, field
 
@@ -7,38 +7,38 @@ from strongroom_cluster.stats import Ring
 
 @dataclass(slots=True)
 class Traffic:
-    """Messages of consensus between this node and one other. Bytes are those of frames, before encryption."""
+    """Raft traffic between this node and one peer. Byte counts are frame sizes before encryption."""
 
     messages_sent: int = 0
     bytes_sent: int = 0
     messages_received: int = 0
     bytes_received: int = 0
-    dropped: int = 0  # because the other side had stopped reading
+    dropped: int = 0  # because the peer had stopped reading
 
 
 @dataclass(slots=True)
 class Stats:
-    """Counters since the start; durations are seconds."""
+    """Counters since startup. Durations are in seconds."""
 
     # Entries
     proposed: int = 0
     applied: int = 0
     refused: int = 0  # proposals
-    undecided: int = 0  # proposals whose fate was not known in time
-    commit_seconds: Ring = field(default_factory=Ring)  # from proposing to the acknowledgement
-    apply_seconds: Ring = field(default_factory=Ring)  # a batch of entries
+    undecided: int = 0  # proposals whose outcome was not known in time
+    commit_seconds: Ring = field(default_factory=Ring)  # from proposal to acknowledgment
+    apply_seconds: Ring = field(default_factory=Ring)  # per batch of entries
     apply_entries: Ring = field(default_factory=Ring)
     sync_seconds: Ring = field(default_factory=Ring)  # writing and syncing the journal
     sync_entries: Ring = field(default_factory=Ring)
     # Leadership
-    heartbeats_missed: int = 0  # no leader was heard for an election timeout
+    heartbeats_missed: int = 0  # election timeouts without contact from a leader
     elections_begun: int = 0
     elections_won: int = 0
-    quorums_lost: int = 0  # stepped down because no majority answered
-    followed: int = 0  # leaders
+    quorums_lost: int = 0  # step-downs because no majority responded
+    followed: int = 0  # leaders followed
     lead_seconds: Ring = field(default_factory=Ring)  # how long leadership lasted
     handover_seconds: Ring = field(default_factory=Ring)
-    contact_seconds: Ring = field(default_factory=Ring)  # how long ago each voter answered, looked at every second
+    contact_seconds: Ring = field(default_factory=Ring)  # time since each voter responded, sampled every second
     # Reads
     read_rounds: int = 0
     reads_refused: int = 0

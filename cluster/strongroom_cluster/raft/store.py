@@ -1,4 +1,4 @@
-"""A node's store in a cluster, bundled: backend, journal, consensus, connections, group commit and barrier."""
+"""A cluster node's storage stack: backend, journal, consensus, connections, group commit and barrier."""
 
 import asyncio
 import time
@@ -54,17 +54,17 @@ _log = structlog.get_logger("strongroom.store")
 OnFailure = Callable[[BaseException], None]
 Clock = Callable[[], float]
 
-# How long a node that was removed may still wait for the answer to what it forwarded before.
+# Grace period in which a removed node can still receive responses to requests that it forwarded.
 _FAREWELL_SECONDS: Final = 5.0
 
-# What a node needs before it can hear a leader: the keys that open its store, and the authorities that make its
-# certificate. One with an older certificate than the others trust would never learn that there is a newer one.
+# The records that a node needs before it can reach a leader: the keys that decrypt its store, and the CAs that issue
+# its certificate. A node whose certificate its peers no longer trust would never learn about the new CA.
 _NEEDED_FIRST: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities")
 
 
 @dataclass(frozen=True, slots=True)
 class RaftSettings:
-    """The settings of a node: its id, where its cluster port listens, what others are to dial, and limits."""
+    """A node's settings: its ID, the listen and advertised addresses of its cluster port, and limits."""
 
     node_id: str
     host: str
@@ -74,11 +74,11 @@ class RaftSettings:
     trailing_entries: int = TRAILING_ENTRIES
     checkpoint_bytes_min: int = JOURNAL_BYTES_MIN
     checkpoint_entries_min: int = 0
-    reserve_bytes: int | None = None  # of the disk; what fits its size if it is not said
+    reserve_bytes: int | None = None  # disk reserve; None derives it from the disk size
 
 
 class Copies(NamedTuple):
-    """What replaces a store whole, and what it is replaced in."""
+    """The state machine and the two sources that can replace its store: snapshots and staged states."""
 
     machine: RaftMachine
     snapshots: FileSnapshots
@@ -86,10 +86,10 @@ class Copies(NamedTuple):
 
 
 class RaftStore:
-    """What a node needs of the layers below. `open_raft_store` makes one.
+    """A node's interface to the cluster and storage layers. Create one with `open_raft_store`.
 
-    Open, it can be read. It takes part in its cluster between `enter` and `leave`, as often as the node is unsealed and
-    sealed. `answer` answers requests that other nodes forward.
+    An open store can be read. It participates in its cluster between `enter` and `leave`, which are called on every
+    unseal and seal. `answer` handles the requests that other nodes forward.
     """
 
     def __init__(
@@ -107,7 +107,7 @@ class RaftStore:
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
         self._copies = copies
-        self._known: list[bytes | None] = []  # those records, as they were when `save_known` was called last
+        self._known: list[bytes | None] = []  # the `_NEEDED_FIRST` records at the last `save_known`
         self._is_closed = False
         self._members = log.members
         log.after_apply(self._after_apply)
@@ -121,52 +121,52 @@ class RaftStore:
 
     @property
     def shared(self) -> LMDBBackend:
-        """The file that other processes may map."""
+        """Return the backend whose file other processes may map."""
         return self.backend
 
     @property
     def folder(self) -> Path:
-        """Where everything is."""
+        """Return the storage directory."""
         return self._files.folder.path
 
     @property
     def applied_index(self) -> int:
-        """Index of the last entry applied."""
+        """Return the index of the last applied entry."""
         return self.log.applied_index
 
     def bootstrap(self) -> None:
-        """Begin a cluster of this node alone. Raises ProposalRefused unless the store is new."""
+        """Bootstrap a single-node cluster. Raises ProposalRefused unless the store is new."""
         self.log.core.bootstrap(Members({self.settings.node_id: self.settings.address}, format=NEWEST))
 
     async def start(self) -> None:
-        """Keep the mapped part of the store small from now on."""
+        """Start limiting the resident memory of the store's mapping."""
         self._files.watch_memory()
 
     async def enter(self, credentials: Credentials | None) -> None:
-        """Take part: with credentials among other nodes, without them alone, until `connect`. Idempotent.
+        """Start participating in the cluster. Without credentials, the node runs alone until `connect`. Idempotent.
 
-        Raises OSError if the cluster's address is taken.
+        Raises OSError if the cluster address is in use.
         """
         if credentials is not None:
             self.connect(credentials)
         await self.log.start()
 
     def connect(self, credentials: Credentials) -> None:
-        """Open the cluster port, or show another certificate there. Raises OSError if the address is taken."""
+        """Open the cluster port, or replace its certificate. Raises OSError if the address is in use."""
         if self.peering.is_open:
             self.peering.renew(credentials)
         else:
             self.peering.open(self.log, credentials)
 
     async def leave(self) -> None:
-        """Hand leadership over, let what runs finish, and take no part any more. Idempotent."""
+        """Transfer leadership, drain in-flight work and stop participating. Idempotent."""
         await self.log.hand_over()
         await self.peering.close()
         await self.log.stop()
         await self.group.drain()
 
     async def close(self) -> None:
-        """Leave, forget all keys, release the files. Idempotent."""
+        """Leave the cluster, seal the barrier and close the files. Idempotent."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -179,7 +179,10 @@ class RaftStore:
         await self._files.close(is_clean=self.log.state is not Leadership.FAILED)
 
     async def forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> Answer:
-        """Have the active node answer. Raises ForwardRefused if surely nothing happened, else ForwardUnknown."""
+        """Forward a request to the active node.
+
+        Raises ForwardRefused if the request certainly had no effect, or ForwardUnknown if its outcome is unknown.
+        """
         leader = self.log.leader
         address = self.log.members.addresses.get(leader or "")
         if leader is None or address is None or leader == self.settings.node_id:
@@ -203,12 +206,12 @@ class RaftStore:
             self.peering.follow("" if is_own else leader, self.log.members.addresses.get(leader, ""))
 
     def moment(self) -> tuple[Moment, int, int]:
-        """The present state, which may be read on another thread, with the index and the term of its last entry."""
+        """Return a view of the current state, readable on another thread, and its last applied index and term."""
         machine = self._copies.machine
         return self._files.backend.moment(), machine.applied_index, machine.applied_term
 
     def _replaced(self) -> None:
-        """The whole store is another one. Who listens must close the barrier if its keys do not open it."""
+        """Notify listeners that the store was replaced. They must seal the barrier if its keys no longer work."""
         self.group.renounce()
         for listener in self.on_replaced:
             listener()
@@ -216,7 +219,7 @@ class RaftStore:
     def _after_apply(self, index: int) -> None:
         if self.log.members is not self._members:
             self._members = self.log.members
-            # Who goes may still wait for the answer that says so.
+            # A removed node may still be waiting for the response to its removal request.
             asyncio.get_running_loop().call_later(_FAREWELL_SECONDS, self.peering.keep_members)
         needed = [self.backend.get(key) for key in _NEEDED_FIRST]
         if needed != self._known:
@@ -225,7 +228,7 @@ class RaftStore:
             except OSError as error:
                 if not is_full(error):
                     raise
-                return  # until it is saved, every entry applied tries again
+                return  # retried after every applied entry until it succeeds
             self._known = needed
 
 
@@ -237,11 +240,11 @@ def open_raft_store(
     clock: Clock = time.time,
     answer: Handler = refuse,
 ) -> RaftStore:
-    """Open a node's store in a folder, made if it is absent.
+    """Open a node's store, creating the directory if necessary.
 
-    A new one waits for `bootstrap`, or for a leader that adds it. `on_failure` is called once if the node must stop,
-    `answer` answers what other nodes forward.
-    Raises StoreLocked, StoreFull, or StoreDamaged with the file and what to do.
+    A new store waits for `bootstrap` or for a leader to add it. `on_failure` is called once if the node must stop.
+    `answer` handles the requests that other nodes forward. Raises StoreLocked, StoreFull, or StoreDamaged, which names
+    the file and the remedy.
     """
     try:
         return _open(path, settings, on_failure, clock, answer)
@@ -317,7 +320,7 @@ def _members(stored: bytes | None) -> Members:
 
 
 def _see_to_end(journal: RaftJournal, *, is_alone: bool, is_rescued: bool) -> None:
-    """See to a log that ends before what this node has acknowledged. Raises LogDiverged if nobody else has the rest."""
+    """Handle a log that lacks acknowledged entries. Raises LogDiverged if no other node can supply them."""
     acknowledged, end = journal.acknowledged, journal.end
     if not acknowledged.is_missing:
         return
@@ -336,15 +339,15 @@ def _see_to_end(journal: RaftJournal, *, is_alone: bool, is_rescued: bool) -> No
 
 
 def random_fraction() -> float:
-    """A number from 0 to below 1, for timeouts that must differ between nodes."""
+    """Return a random number in [0, 1), for randomized timeouts."""
     return int.from_bytes(random_bytes(6), "big") / (1 << 48)
 
 
 def _open_files(folder: Folder) -> tuple[LMDBBackend, RaftFileJournal]:
-    """The live store, and a journal that fits it. Raises StoreDamaged or JournalDamaged."""
+    """Open the live store and its journal. Raises StoreDamaged or JournalDamaged."""
     source, was_clean = folder.prepare()
     if source is Source.FRESH:
-        # The journal comes first: a store beside no journal is then known to be damaged, not new.
+        # Create the journal first, so that a store without a journal is known to be corrupt rather than new.
         RaftFileJournal(folder, trusted_index=0, rewrite=False).close()
     elif source is not Source.LIVE:
         _log.warning("live store not trusted after a restart of the machine", rebuilt_from=source.value)
@@ -361,7 +364,7 @@ def _open_files(folder: Folder) -> tuple[LMDBBackend, RaftFileJournal]:
 
 
 def _require_cluster(path: Path, machine: StateMachine) -> None:
-    """Raise StoreDamaged for a store without members: a store of one node alone has another kind of journal."""
+    """Raise StoreDamaged for a store without a configuration: a standalone store has a different journal format."""
     if machine.applied_index and machine.backend.get(MEMBERS_KEY) is None:
         raise StoreDamaged(
             f'{path} belongs to a node without a cluster: open it as storage "file", or choose another path'
@@ -369,7 +372,7 @@ def _require_cluster(path: Path, machine: StateMachine) -> None:
 
 
 def _apply_known(machine: RaftMachine, journal: RaftFileJournal, known: int) -> None:
-    """Apply what this node knew to be committed and its store has lost."""
+    """Replay the entries that this node knew to be committed and that its store has lost."""
     if known <= machine.applied_index:
         return
     for entry in journal.replay(machine.applied_index):

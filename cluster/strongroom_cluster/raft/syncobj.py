@@ -1,9 +1,9 @@
-"""The only import of pysyncobj. What is kept of it: elections, votes, log matching and the commit rule.
+"""The only module that imports pysyncobj, which provides elections, votes, log matching and the commit rule.
 
-Everything it would do by itself (threads, sockets, files, pickle) is replaced or refuses. `Library` overrides private
-names of one exact version; `require_names` refuses to start if any of them is not there. The reasons for each
-override are measured facts about 0.3.17: acks are counted whatever their term, matching suffixes are truncated,
-an exception in apply is retried forever, a damaged dump is swallowed, the guard of membership changes never closes.
+Its threads, sockets, files and use of pickle are replaced or disabled. `Library` overrides private names of one exact
+version, and `require_names` prevents startup if any is missing. The overrides fix behavior observed in 0.3.17: acks
+count regardless of their term, matching suffixes are truncated, an exception in apply is retried forever, a corrupt
+dump is ignored, and the guard against concurrent membership changes never engages.
 """
 
 import sys
@@ -26,7 +26,7 @@ FOLLOWER: Final = 0
 CANDIDATE: Final = 1
 LEADER: Final = 2
 
-# Methods that are overridden or called, then fields that are read or set; the last under its own name for it.
+# The methods that are overridden or called, then the fields that are read or set. The last field is our own alias.
 METHODS: Final = (
     "_onTick", "_checkCommandsToApply", "_SyncObj__applyLogEntries", "_SyncObj__changeCluster",
     "_SyncObj__connectedToAnyone", "_SyncObj__doApplyCommand", "_SyncObj__doChangeCluster",
@@ -45,7 +45,7 @@ GLOBALS: Final = ("createJournal", "createPoller", "globalDnsResolver", "monoton
 
 
 class LibraryUnfit(ClusterError):
-    """The installed pysyncobj is not the one this program was made for. It must not run: its safety rests on it."""
+    """The installed pysyncobj is not the expected one. The node must not run, because its safety depends on it."""
 
 
 class PickleRefused(ClusterError):
@@ -71,13 +71,13 @@ def _refuse(*_arguments: object, **_keywords: object) -> NoReturn:
 
 
 class _NoPickle:
-    """Stands where pysyncobj has its pickle module. Nothing that is kept of it needs one."""
+    """A replacement for pysyncobj's pickle module. The parts of pysyncobj in use do not need pickle."""
 
     loads = load = dumps = dump = staticmethod(_refuse)
 
 
 class _NullPoller:
-    """There are no sockets of pysyncobj to poll."""
+    """A poller that does nothing, because pysyncobj has no sockets here."""
 
     def _ignore(self, *_arguments: object) -> None:
         """Do nothing."""
@@ -86,9 +86,9 @@ class _NullPoller:
 
 
 def disarm() -> None:
-    """Replace what pysyncobj takes from its surroundings. Idempotent; runs on import of this module.
+    """Replace pysyncobj's pickle, journal, poller and clock. Idempotent; runs when this module is imported.
 
-    Modules of pysyncobj that copied pickle's functions on import get the refusal too.
+    Pickle functions that pysyncobj's modules copied on import are disabled too.
     """
     names = ("loads", "load", "dumps", "dump")
     for name, module in list(sys.modules.items()):
@@ -110,7 +110,7 @@ disarm()
 
 
 class Adapter:
-    """The transport that pysyncobj sees: what it sends is handed on as a duty, and nothing comes from it."""
+    """The transport that pysyncobj sees. It turns outgoing messages into `Duties` calls and delivers nothing."""
 
     ready = True
 
@@ -118,7 +118,7 @@ class Adapter:
         self._duties = duties
 
     def send(self, node: Node, message: dict[str, Any]) -> bool:
-        """Hand on what is about votes; entries are answered when they are on the disk, not when the library says so."""
+        """Forward vote messages. Drop pysyncobj's acks, because entries are acknowledged only once they are durable."""
         match message:
             case {"type": "request_vote", "term": term, "last_log_index": index, "last_log_term": last_term}:
                 self._duties.ask_vote(node.id, term, index, last_term)
@@ -134,7 +134,7 @@ class Adapter:
         """Do nothing."""
 
     def _ignore(self, *_arguments: object) -> None:
-        """Take a callback and never call it."""
+        """Ignore the call. Registered callbacks are never invoked."""
 
     setOnNodeConnectedCallback = setOnNodeDisconnectedCallback = setOnMessageReceivedCallback = _ignore  # noqa: N815
     setOnReadonlyNodeConnectedCallback = setOnReadonlyNodeDisconnectedCallback = _ignore  # noqa: N815
@@ -142,25 +142,25 @@ class Adapter:
 
 
 def _stored_as(name: str) -> property:
-    """A private name of the library that stands for an attribute of ours.
+    """Create a property that maps a private pysyncobj name to one of our attributes.
 
-    This way round, because requests look at these attributes, and Python 3.11 takes a thousand instructions for a
-    property that is written in Python.
+    Our name is the plain attribute because requests read it, and in Python 3.11 a property written in Python costs a
+    thousand instructions.
     """
     return property(attrgetter(name), lambda library, value: setattr(library, name, value))
 
 
 class Library(SyncObj):  # type: ignore[misc]  # the library has no types
-    """pysyncobj with its outside replaced, and its state under typed names."""
+    """pysyncobj with its I/O replaced and its state exposed under typed names."""
 
-    is_leader = False  # whether this node believes to lead; only a read round proves it
+    is_leader = False  # whether this node believes it is leader; only a read round confirms that
     leader: str | None  # the leader this node knows of
     term: int
-    commit_index: int  # the newest entry this node knows to be committed
+    commit_index: int  # the highest index that this node knows to be committed
     applied_index: int
-    opening_index: int  # the first entry of this node's newest term as leader
-    election_deadline: float  # when this node campaigns if it hears no leader
-    is_successor: bool  # whether the leader has asked this node to take over
+    opening_index: int  # the first entry of this node's latest term as leader
+    election_deadline: float  # when the election timeout elapses
+    is_successor: bool  # whether the leader has sent this node TimeoutNow
 
     _SyncObj__raftCurrentTerm = _stored_as("term")
     _SyncObj__raftCommitIndex = _stored_as("commit_index")
@@ -202,7 +202,7 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
         elif new == LEADER:
             self._duties.won_office()
 
-    # State of the library that has no plain name above
+    # pysyncobj state that has no plain attribute above
 
     @property
     def _SyncObj__raftLeader(self) -> Node | None:  # noqa: N802
@@ -214,24 +214,24 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
 
     @property
     def is_settled(self) -> bool:
-        """Whether this node leads and has applied everything of earlier terms."""
+        """Return whether this node is leader and has applied all entries from earlier terms."""
         return self.is_leader and 0 < self.opening_index <= self.applied_index
 
     def _node(self, name: str) -> Node:
-        """The library's object for a node id."""
+        """Return pysyncobj's object for a node ID."""
         found = self._nodes.get(name)
         if found is None:
             found = self._nodes[name] = Node(name)
         return found
 
     def set_nodes(self, voters: set[str], others: set[str]) -> None:
-        """Say who votes and who only listens, this node not among them."""
+        """Set the voters and the non-voters, excluding this node."""
         moment = now()
         self._SyncObj__otherNodes = {self._node(name) for name in voters}
         self._SyncObj__readonlyNodes = {self._node(name) for name in others}
         present = self._SyncObj__otherNodes | self._SyncObj__readonlyNodes
         for gone in set(self._SyncObj__raftMatchIndex) - present:
-            # A node that comes back may come back empty: what it once had must not count.
+            # A node may return with an empty log, so its old match index must not count.
             del self._SyncObj__raftMatchIndex[gone]
             self._SyncObj__lastResponseTime.pop(gone, None)
         for node in present:
@@ -239,42 +239,42 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
             self._SyncObj__lastResponseTime.setdefault(node, moment)
 
     def forget(self, peer: str) -> None:
-        """Count nothing that a node has acknowledged: it may come back without it."""
+        """Reset a peer's match index, because it may return without the entries that it acknowledged."""
         self._SyncObj__raftMatchIndex.pop(self._node(peer), None)
 
     def note_durable(self, peer: str, index: int) -> None:
-        """A follower has everything up to `index` on its disk; the commit rule counts that."""
+        """Set a follower's match index to `index`, its last durable entry. The commit rule counts it."""
         self._SyncObj__raftMatchIndex[self._node(peer)] = index
 
     def durable_at(self, peer: str) -> int:
-        """What the commit rule counts for a node."""
+        """Return a peer's match index."""
         index: int = self._SyncObj__raftMatchIndex.get(self._node(peer), 0)
         return index
 
     def note_answer(self, peer: str) -> None:
-        """A follower answers now: a leader that a majority does not answer steps down."""
+        """Record a response from a follower. A leader steps down if a majority stops responding."""
         self._SyncObj__lastResponseTime[self._node(peer)] = now()
 
     def answered_at(self, peer: str, otherwise: float) -> float:
-        """When a follower last answered this leader, `otherwise` if it never did."""
+        """Return when a follower last responded to this leader, or `otherwise` if it never has."""
         moment: float = self._SyncObj__lastResponseTime.get(self._node(peer), otherwise)
         return moment
 
     def learn_commit(self, index: int) -> None:
-        """Entries up to `index` are in the log and committed, as another message than the library's own says."""
+        """Advance the commit index from a message that bypasses pysyncobj. The log must contain `index`."""
         self.commit_index = max(self.commit_index, index)
         self._journal.setRaftCommitIndex(index)
 
     def connect(self, peer: str) -> None:
-        """A node can be reached; one that reaches nobody does not campaign."""
+        """Mark a peer as reachable. A node that cannot reach any peer does not campaign."""
         self._SyncObj__connectedNodes.add(self._node(peer))
 
     def disconnect(self, peer: str) -> None:
-        """A node cannot be reached."""
+        """Mark a peer as unreachable."""
         self._SyncObj__connectedNodes.discard(self._node(peer))
 
     def take_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
-        """Decide by term and log whether to vote for a node. Raises JournalFull."""
+        """Handle a RequestVote, deciding by term and log. Raises JournalFull."""
         log = {"last_log_index": last_index, "last_log_term": last_term}
         super()._SyncObj__onMessageReceived(self._node(peer), {"type": "request_vote", "term": term, **log})
 
@@ -283,54 +283,54 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
         super()._SyncObj__onMessageReceived(self._node(peer), {"type": "response_vote", "term": term})
 
     def take_over(self, peer: str, term: int) -> None:
-        """Campaign at once, because the leader hands over."""
+        """Handle TimeoutNow: campaign immediately for a leadership transfer."""
         super()._SyncObj__onMessageReceived(self._node(peer), {"type": "timeout_now", "term": term})
 
     def take_entries(
         self, leader: str, term: int, commit: int = 0, behind: tuple[int, int] | None = None, entries: Any = ()
     ) -> None:
-        """Follow a leader; put its entries behind the one with that index and term, in place of all that is there."""
+        """Follow a leader. If `behind` gives an (index, term), replace everything after that entry with `entries`."""
         message = {"type": "append_entries", "term": term, "commit_index": commit}
         if behind is not None:
             message |= {"prevLogIdx": behind[0], "prevLogTerm": behind[1], "entries": entries}
         super()._SyncObj__onMessageReceived(self._node(leader), message)
 
     def tick(self) -> None:
-        """Let the library do what is due: campaign, commit, apply, send. Raises JournalFull."""
+        """Let pysyncobj run the work that is due: campaign, commit, apply and send. Raises JournalFull."""
         self._onTick(0.0)
 
     def send_entries(self) -> None:
-        """Send to all followers now; the next heartbeat is due a heartbeat later."""
+        """Send AppendEntries to all followers now and restart the heartbeat timer."""
         self._SyncObj__sendAppendEntries()
 
     def follow(self, term: int) -> None:
-        """Enter a newer term as a follower. Raises JournalFull, and then nothing has changed."""
+        """Become a follower in a newer term. Raises JournalFull without changing anything."""
         self._SyncObj__setCurrentTerm(term, None)
         self.is_successor = False
         self._SyncObj__setState(FOLLOWER)
         self.leader = None
 
     def resign(self) -> None:
-        """Stop leading, in the same term; a vote given in it stays given."""
+        """Become a follower in the same term, preserving the vote cast in it."""
         self._SyncObj__setState(FOLLOWER)
         self.leader = None
         self.restart_timeout()
 
     def restart_timeout(self) -> None:
-        """Campaign after another election timeout, if no leader is heard until then."""
+        """Reset the election timer."""
         self.election_deadline = now() + self._SyncObj__generateRaftTimeout()
 
     def postpone_election(self) -> None:
-        """The leader is there, as when the library gets entries of it; but one that hands over cannot put it off."""
+        """Reset the election timer as AppendEntries does, unless this node is the target of a leadership transfer."""
         if not self.is_successor:
             self.restart_timeout()
 
     # Overrides of private names
 
     def _SyncObj__setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:  # noqa: N802, N803
-        """Make both durable before they count. The library counts them first, and keeps them if that fails.
+        """Persist the term and vote before they take effect. Raises JournalFull.
 
-        Raises JournalFull.
+        pysyncobj would adopt them first and keep them even if persisting failed.
         """
         self._journal.setCurrentTerm(term, votedForNodeId)
         self.term = term
@@ -351,7 +351,7 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
         count: int | None = None,
         maxSizeBytes: int | None = None,  # noqa: N803
     ) -> Any:
-        """Hide what is not on this disk from the commit rule, which counts the leader's log as soon as it is there."""
+        """Hide unsynced entries from the commit rule, which would count them as soon as the leader appends them."""
         if count == 1 and fromIDx > self._journal.durable_index:
             return []
         return super()._SyncObj__getEntries(fromIDx, count, maxSizeBytes)
@@ -369,16 +369,16 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
         super()._SyncObj__onBecomeLeader()
 
     def _SyncObj__onSetCodeVersion(self, newVersion: int) -> None:  # noqa: N802, N803
-        """Nothing has versions here; the library would look through all attributes."""
+        """Do nothing: code versions are unused, and pysyncobj would scan all attributes."""
 
     def _SyncObj__tryLogCompaction(self) -> None:  # noqa: N802
-        """The checkpointer does it."""
+        """Do nothing: the checkpointer compacts the log."""
 
     def _checkCommandsToApply(self) -> None:  # noqa: N802
-        """Commands do not come through the library's queue."""
+        """Do nothing: commands bypass pysyncobj's queue."""
 
     def _SyncObj__parseChangeClusterRequest(self, command: bytes) -> None:  # noqa: N802
-        """Configurations are read from the journal, whole."""
+        """Do nothing: complete configurations are read from the journal."""
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> NoReturn:  # noqa: N802, N803, ARG002
         raise LibraryUnfit("the library was to load a dump")

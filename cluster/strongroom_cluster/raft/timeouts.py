@@ -1,43 +1,43 @@
-"""One validated set of timings for the whole cluster layer. Pure."""
+"""The validated timeouts and intervals of the cluster layer. No I/O."""
 
 from dataclasses import dataclass, replace
 from typing import Final
 
-# Without space nothing is decided before somebody makes room, so whoever waits for a write is answered soon.
+# Proposal timeout with a full disk. Nothing commits until an operator frees space, so writes should fail quickly.
 FULL_SECONDS: Final = 1.0
 
-# A sync after such a pause goes to a thread. That takes 0.15 ms more of a processor, a twentieth of it at most; and
-# what else is asked then, reads for the most part, does not wait for a disk that for once takes 40 ms.
+# A sync that follows this much idle time runs on a thread. That costs 0.15 ms more CPU time, at most 5% of a core. In
+# return, other requests, mostly reads, do not wait when a sync occasionally takes 40 ms.
 PAUSE_SECONDS: Final = 0.003
 
-# Vault's own range for `performance_multiplier`; 0 is its word for the default.
+# Vault's range for `performance_multiplier`, in which 0 selects the default.
 MULTIPLIER_MAX: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
 class Timings:
-    """All in seconds. By default a failover takes 0.1 to 0.2 s when the leader dies, a second when it falls silent.
+    """Raft timings in seconds. By default, failover takes 0.1 to 0.2 s after a leader crash, or 1 s if it hangs.
 
-    Raises ValueError for a set under which elections could not succeed or leaders could not stay.
+    Raises ValueError for values that would prevent successful elections or stable leadership.
     """
 
     election_seconds_min: float = 0.3
     election_seconds_max: float = 0.6
     heartbeat_seconds: float = 0.05
-    # A leader that no majority answered for so long steps down. Not above the election minimum, so that a leader
-    # which is cut off has stopped before another one can be elected in most cases.
+    # CheckQuorum: a leader steps down if no majority responds for this long. At most the minimum election timeout, so
+    # that a partitioned leader usually steps down before another is elected.
     quorum_seconds_max: float = 0.3
-    # How often a node looks whether something is due; one that hears a leader looks half as often.
+    # Interval between ticks. A follower that hears from its leader ticks half as often.
     tick_seconds: float = 0.03
     connect_seconds_max: float = 1.0
     reconnect_seconds: float = 0.1
-    # A proposal whose fate is not known by then is reported as unknown.
+    # A proposal that is unresolved after this long is reported as unknown.
     commit_seconds_max: float = 10.0
     read_seconds_max: float = 5.0
     transfer_seconds_max: float = 2.0
 
     def __post_init__(self) -> None:
-        """Refuse what could not work."""
+        """Raise ValueError if the timings are inconsistent."""
         if not 0 < self.tick_seconds <= self.heartbeat_seconds:
             raise ValueError("the tick must be positive and not above the heartbeat")
         if not self.heartbeat_seconds * 3 < self.election_seconds_min < self.election_seconds_max:
@@ -51,15 +51,15 @@ class Timings:
             raise ValueError("waits must be positive, and clients must wait for one election at least")
 
     def lost_leader_pause(self, fraction: float) -> float:
-        """Pause before a node campaigns whose connection with the leader has ended; `fraction` differs by node."""
+        """Return the delay before campaigning after the leader disconnects. `fraction` is random jitter."""
         return self.heartbeat_seconds * (1 + 2 * fraction)
 
     def give_way_pause(self, fraction: float) -> float:
-        """Pause before a node campaigns that has just granted another one its election: time for one to be held."""
+        """Return the delay before campaigning after granting a pre-vote: long enough for that election to finish."""
         return self.heartbeat_seconds * (2 + 2 * fraction)
 
     def scaled(self, multiplier: int) -> "Timings":
-        """The set for slow networks: what Vault's `performance_multiplier` asks for; 0 means the default, 1.
+        """Return the timings scaled for a slow network by Vault's `performance_multiplier`. 0 means the default, 1.
 
         Raises ValueError outside 0 to 10.
         """
@@ -76,5 +76,5 @@ class Timings:
         )
 
 
-# As long as an election takes to begin: a leader that waits for a sync still leads, but others may soon doubt it.
+# The minimum election timeout. A leader that waits this long for a sync is still leader, but may soon be challenged.
 SLOW_SYNC_SECONDS: Final = Timings().election_seconds_min

@@ -1,8 +1,8 @@
-"""Messages between nodes over mutual TLS 1.3.
+"""The Raft transport between nodes, over mutual TLS 1.3.
 
-A frame is length (4, big-endian) | body. The first frame of each side is a greeting; who the other side is, only its
-certificate says, and what it can read, the handshake. Whatever does not fit ends the connection, and is logged, but not
-more often than an operator can read.
+A frame is length (4, big-endian) | body. Each side's first frame is a greeting. Only the certificate identifies the
+peer, and the handshake determines the format that it reads. A protocol violation closes the connection and is logged
+with a rate limit.
 """
 
 import asyncio
@@ -33,60 +33,60 @@ from strongroom_cluster.raft.refusals import Refusals
 from strongroom_cluster.raft.stats import Traffic
 from strongroom_cluster.raft.timeouts import Timings
 
-# Chosen from in the handshake, so that several protocols and versions share the cluster's port.
+# Negotiated through ALPN, so that several protocols and versions can share the cluster port.
 PROTOCOLS: Final = protocols("strongroom-raft")
 
-# Only with it does a caller know that its own certificate was accepted: TLS 1.3 calls back before. The same in all
-# formats.
+# The greeting tells the dialer that its certificate was accepted; in TLS 1.3 the client's handshake completes before
+# that. It is identical in all formats.
 GREETING: Final = b"strongroom-raft/1"
 _LENGTH_BYTES: Final = 4
 
-# Above this, messages are dropped: the windows of the leader are smaller, so the other side has stopped reading.
+# Messages are dropped above this backlog. The leader's windows are smaller, so the peer must have stopped reading.
 _UNSENT_BYTES_MAX: Final = 64 << 20
 
-# A node that is refused as no member need not ask again soon: if that changes, a member will call.
+# Redial delay after being rejected as a non-member. If the node is added, a member dials it.
 NOT_MEMBER_SECONDS: Final = 5.0
-# A node that has shown its certificate greets at once, and needs one connection; more overlap while it reconnects.
+# An authenticated node greets immediately. It needs one connection, but several overlap while it reconnects.
 GREETING_SECONDS_MAX: Final = 2.0
 LINKS_OF_PEER_MAX: Final = 4
-# A node that restarts is back before; a closed port, or an address that leads nowhere, is to be reported.
+# Longer than a node restart, so that only a closed port or a wrong address is reported.
 UNREACHED_SECONDS: Final = 5.0
-# How long the last word on a connection may take.
+# Timeout for sending the final message on a connection.
 _LAST_WORD_SECONDS: Final = 1.0
 
 
 class Receiver(Protocol):
-    """The side of a node that a transport calls when something happens."""
+    """The callbacks through which the transport notifies a node."""
 
     @property
     def leader(self) -> str | None:
-        """Whom this node follows; its messages are taken whatever this node knows of the members."""
+        """Return this node's leader, whose messages are accepted regardless of the local configuration."""
         ...
 
     @property
     def may_judge(self) -> bool:
-        """Whether this node's members are those of a cluster at work: it leads, or hears a leader."""
+        """Return whether the local configuration can be trusted: this node is leader or hears from one."""
         ...
 
     def receive(self, peer: str, message: Message) -> None:
-        """A message of a node whose name is proved."""
+        """Handle a message from an authenticated peer."""
         ...
 
     def connected(self, peer: str, reads: int) -> None:
-        """Messages can be sent to a node; it reads that format and all older ones."""
+        """Handle a new connection to a peer that reads format `reads` and all older formats."""
         ...
 
     def disconnected(self, peer: str) -> None:
-        """Messages cannot be sent any more."""
+        """Handle a lost connection."""
         ...
 
     def unreached(self, peer: str, address: str, reason: str) -> None:
-        """There has been no connection for `UNREACHED_SECONDS`; called at each attempt from then on."""
+        """Handle a peer that has been unreachable for `UNREACHED_SECONDS`. Called on every further failed attempt."""
         ...
 
 
 class MtlsTransport:
-    """Connections to all members. Each pair has one; if both sides dial, the one of the greater id stays."""
+    """One connection to each member. If both sides dial, the connection dialed by the greater ID is retained."""
 
     def __init__(self, name: str, timings: Timings, traffic: dict[str, Traffic] | None = None) -> None:
         self.name = name
@@ -99,14 +99,14 @@ class MtlsTransport:
         self._links: dict[str, _Link] = {}
         self._dialers: dict[str, asyncio.Task[None]] = {}
         self._open: set[_Link] = set()
-        self._refused_until: dict[str, float] = {}  # by nodes that say that this one is no member
+        self._refused_until: dict[str, float] = {}  # redial times for peers that sent `NotMember`
         self._receiver: Receiver | None = None
         self._context: ssl.SSLContext | None = None
 
     def renew(self, credentials: Credentials) -> None:
-        """Show another certificate, and trust other authorities: on new connections, and soon on no other ones.
+        """Use a new certificate and new trusted CAs for future connections.
 
-        Whoever dialled one of an authority that has ended dials anew; after a while the old connection ends.
+        Connections to peers whose CA is no longer trusted are redialed by their dialer and closed after a grace period.
         """
         self._context = make_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
         for link in self._open:
@@ -115,17 +115,17 @@ class MtlsTransport:
                 asyncio.get_running_loop().call_later(FAREWELL_SECONDS, link.end)
 
     def make_link(self) -> asyncio.Protocol:
-        """The answering end of a connection that the cluster's listener has secured."""
+        """Create the server side of a connection for which the cluster listener has completed the TLS handshake."""
         return _Link(self, is_dialed=False)
 
     def start(self, receiver: Receiver, credentials: Credentials) -> None:
-        """Dial the members, and pass what happens to `receiver`."""
+        """Dial the members and report events to `receiver`."""
         self._receiver = receiver
         self.renew(credentials)
         self._dial_all()
 
     async def close(self) -> None:
-        """End everything, without a word to the receiver. It may be started again."""
+        """Close all connections without notifying the receiver. The transport can be started again."""
         self._receiver = None
         self._context = None
         dialers = list(self._dialers.values())
@@ -139,17 +139,17 @@ class MtlsTransport:
 
     @property
     def connected_peers(self) -> set[str]:
-        """Who can be sent to now."""
+        """Return the IDs of the connected peers."""
         return set(self._links)
 
     def send(self, peer: str, message: Message) -> None:
-        """Send a message, or drop it if there is no connection or the other side does not read."""
+        """Send a message, or drop it if there is no connection or the peer has stopped reading."""
         link = self._links.get(peer)
         if link is not None and not self.is_silent:
             link.say(message)
 
     def set_peers(self, addresses: dict[str, str]) -> None:
-        """Keep connected with these nodes; connections with others end."""
+        """Stay connected to these nodes and close the connections to all others."""
         self._addresses = dict(addresses)
         for name in set(self._dialers) - set(addresses):
             self._dialers.pop(name).cancel()
@@ -158,8 +158,8 @@ class MtlsTransport:
             del self.traffic[name]
         leader = None if self._receiver is None else self._receiver.leader
         for name in set(self._links) - set(addresses):
-            # A node that knows no members yet is about to learn some. One that catches up passes through members
-            # of the past: its leader, which may have come later, must go on.
+            # A node without a configuration is about to receive one. A node that is catching up passes through old
+            # configurations, and must stay connected to a leader that may have joined later.
             if addresses and name != leader:
                 self._links[name].end()
         if self._context is not None:
@@ -173,7 +173,7 @@ class MtlsTransport:
                 self._dialers[name] = asyncio.get_running_loop().create_task(self._keep_dialed(name))
 
     async def _keep_dialed(self, peer: str) -> None:
-        """Dial whenever there is no connection. The smaller id waits a little: the other one's call would win."""
+        """Dial a peer whenever it is disconnected. The lower ID waits longer, because the other's connection wins."""
         timings = self._timings
         wait = timings.reconnect_seconds if self.name > peer else 3 * timings.reconnect_seconds
         if self.name < peer:
@@ -185,7 +185,7 @@ class MtlsTransport:
                 reached = now()
             elif now() >= self._refused_until.get(peer, 0.0):
                 try:
-                    # Not `wait_for`: in Python 3.11 it loses a cancellation that comes when the call is just done.
+                    # Not `wait_for`: in Python 3.11 it loses a cancellation that arrives just as the call completes.
                     async with asyncio.timeout(timings.connect_seconds_max):
                         await self._dial(peer)
                 except (OSError, TimeoutError, ValueError, CertificateInvalid) as error:
@@ -212,7 +212,7 @@ class MtlsTransport:
     # Called by links
 
     def up(self, link: "_Link") -> None:
-        """A link has greeted."""
+        """Register a link that has received the peer's greeting."""
         peer = link.peer
         if peer == self.name or self._receiver is None:
             link.end()
@@ -234,7 +234,7 @@ class MtlsTransport:
         self._receiver.connected(peer, link.reads)
 
     def opened(self, link: "_Link") -> bool:
-        """A link is secured; whether it may go on. A stranger gets that answer; one node cannot have many."""
+        """Return whether to accept a link after its handshake. Reject non-members and a peer's excess connections."""
         self._open.add(link)
         if self._is_stranger(link.peer):
             self.refusals.refuse("no member of this cluster", link.peer)
@@ -248,20 +248,20 @@ class MtlsTransport:
         return False
 
     def _is_stranger(self, peer: str) -> bool:
-        """Whether a node is surely no member. One that hears no leader cannot know: its members may be old ones."""
+        """Return whether a peer is certainly not a member. Without a leader, the local configuration may be stale."""
         if not self._addresses or peer in self._addresses or self._receiver is None:
             return False
         return self._receiver.may_judge and peer != self._receiver.leader
 
     def dismiss_strangers(self) -> None:
-        """Answer nodes that are no members, and close; to be called when there is a leader again."""
+        """Send `NotMember` to non-members and close their connections. Call when there is a leader again."""
         for peer, link in list(self._links.items()):
             if not link.is_ended and self._is_stranger(peer):
                 self.refusals.refuse("no member of this cluster", peer)
                 link.finish(NotMember())
 
     def down(self, link: "_Link") -> None:
-        """A link has ended."""
+        """Unregister a closed link."""
         self._open.discard(link)
         if self._links.get(link.peer) is link:
             del self._links[link.peer]
@@ -269,7 +269,7 @@ class MtlsTransport:
                 self._receiver.disconnected(link.peer)
 
     def received(self, peer: str, message: Message) -> None:
-        """A link has a message."""
+        """Pass a link's message to the receiver."""
         if type(message) is NotMember:
             self._refused_until[peer] = asyncio.get_running_loop().time() + NOT_MEMBER_SECONDS
         if self._receiver is not None and not self.is_silent:
@@ -277,14 +277,14 @@ class MtlsTransport:
 
 
 class _Link(asyncio.Protocol):
-    """One secured connection."""
+    """One TLS connection to a peer."""
 
     def __init__(self, owner: MtlsTransport, *, is_dialed: bool) -> None:
         self._owner = owner
         self.is_dialed = is_dialed
-        self.is_stale = False  # of an authority that has ended
+        self.is_stale = False  # whether the peer's CA is no longer trusted
         self.peer = ""
-        self.reads = OLDEST  # the newest format that the other side knows
+        self.reads = OLDEST  # the latest format that the peer reads
         self.traffic = Traffic()
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
@@ -292,7 +292,7 @@ class _Link(asyncio.Protocol):
         self.is_ended = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Both sides have shown certificates of this cluster: see whose, and greet."""
+        """Identify the peer from its verified certificate and send the greeting."""
         self._transport = cast("asyncio.Transport", transport)
         try:
             self.peer, self.reads = peer_of(transport.get_extra_info("ssl_object"), PROTOCOLS)
@@ -308,13 +308,13 @@ class _Link(asyncio.Protocol):
         asyncio.get_running_loop().call_later(GREETING_SECONDS_MAX, self._require_greeting)
 
     def say(self, message: Message) -> None:
-        """Send a message, as far as the other side knows it."""
+        """Send a message in a format that the peer reads. Drop it if the peer does not support its type."""
         body = encode(message) if self.reads > OLDEST else encode_oldest(message)
         if body is not None:
             self.send(body)
 
     def send(self, body: bytes) -> None:
-        """Write a frame, unless the other side has stopped reading."""
+        """Write a frame, unless the peer has stopped reading."""
         transport, traffic = self._transport, self.traffic
         if transport is not None and transport.get_write_buffer_size() < _UNSENT_BYTES_MAX:
             transport.write(len(body).to_bytes(_LENGTH_BYTES, "big") + body)
@@ -324,26 +324,26 @@ class _Link(asyncio.Protocol):
             traffic.dropped += 1
 
     def is_trusted(self, trusted: bytes) -> bool:
-        """Whether the other side's certificate is of one of these authorities."""
+        """Return whether one of the CAs in `trusted` issued the peer's certificate."""
         return self._transport is None or is_trusted(self._transport.get_extra_info("ssl_object"), trusted)
 
     def end(self) -> None:
-        """Close without waiting; nothing that has arrived is looked at any more."""
+        """Abort the connection and ignore any data already received."""
         self.is_ended = True
         if self._transport is not None:
             self._transport.abort()
 
     def finish(self, message: Message) -> None:
-        """Say a last word and close; what arrives meanwhile is not looked at. The first word is the last."""
+        """Send a final message and close, ignoring further input. Only the first call has an effect."""
         if self._transport is None or self.is_ended:
-            return  # closed twice, a connection of asyncio cannot be aborted
+            return  # an asyncio transport that was closed twice cannot be aborted
         self.say(message)
         self.is_ended = True
         self._transport.close()
         asyncio.get_running_loop().call_later(_LAST_WORD_SECONDS, self.end)
 
     def data_received(self, data: bytes) -> None:
-        """Take frames out of the stream."""
+        """Split the stream into frames and handle each."""
         buffer = self._buffer
         buffer += data
         at = 0
@@ -387,14 +387,14 @@ class _Link(asyncio.Protocol):
         else:
             raise MessageInvalid("the other side speaks another protocol or version")
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- however it ended
-        """Call the owner."""
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- the cause does not matter
+        """Notify the transport that owns this link."""
         self._transport = None
         self._owner.down(self)
 
 
 def _tune(transport: asyncio.Transport) -> None:
-    """Small messages at once; a peer without power is noticed in seconds, not in a quarter of an hour."""
+    """Disable Nagle's algorithm, and detect a dead peer in seconds instead of 15 minutes."""
     handle = transport.get_extra_info("socket")
     if handle is not None:
         handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

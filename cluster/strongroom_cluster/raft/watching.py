@@ -1,4 +1,4 @@
-"""What others want to know of a node's log as soon as it changes: its leader, its state, what is applied."""
+"""Notifications about a node's log: changes of leader, leadership state and applied index."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,7 +7,7 @@ from strongroom_cluster.port import Leadership
 
 
 class Watchers:
-    """Calls those that listen, and wakes those that wait. `state` is what this node may do."""
+    """Calls listeners and wakes waiters. `state` is this node's leadership state."""
 
     def __init__(self) -> None:
         self.state = Leadership.STANDBY
@@ -22,21 +22,21 @@ class Watchers:
         self._indexes: list[tuple[int, asyncio.Future[None]]] = []
 
     def change(self, state: Leadership) -> None:
-        """Take note of the state; a failed node stays so."""
+        """Set the state and notify the listeners. The failed state is final."""
         if state is not self.state and self.state is not Leadership.FAILED:
             self.state = state
             for listener in self.on_state:
                 listener(state)
 
     def note_full(self, *, is_full: bool) -> None:
-        """Take note of whether commands are refused for want of space."""
+        """Record whether commands are rejected for lack of disk space, and notify the listeners when that starts."""
         if is_full is not self.is_full:
             self.is_full = is_full
             for listener in self.on_full if is_full else ():
                 listener()
 
     def note_leader(self, leader: str | None) -> None:
-        """Take note of whom this node follows; wake who waits for another leader or state."""
+        """Record the current leader, and wake the tasks that wait for a change of leader or state."""
         seen = (self.state, leader)
         if seen == self._seen:
             return
@@ -50,9 +50,9 @@ class Watchers:
                 waiting.set_result(None)
 
     def note_applied(self, index: int, fail: Callable[[BaseException], None]) -> None:
-        """Take note of what is applied.
+        """Record the applied index and notify listeners and waiters.
 
-        The error of a listener goes to `fail`: a node must not go on without its housekeeping.
+        A listener's error is passed to `fail`: a node must not continue without its housekeeping.
         """
         if index == self._applied_index:
             return
@@ -69,7 +69,7 @@ class Watchers:
             self._indexes = [pair for pair in self._indexes if pair[0] > index]
 
     async def next_change(self, seconds: float) -> None:
-        """Wait until another node leads or the state changes, at most so long."""
+        """Wait up to `seconds` for the leader or the state to change."""
         changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._changes.append(changed)
         await asyncio.wait([changed], timeout=seconds)
@@ -78,7 +78,7 @@ class Watchers:
             changed.cancel()
 
     async def next_applied(self, index: int, seconds: float) -> None:
-        """Wait until an index is applied that is not yet, at most so long."""
+        """Wait up to `seconds` for `index`, which must not be applied yet, to be applied."""
         applied: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         waiting = (index, applied)
         self._indexes.append(waiting)

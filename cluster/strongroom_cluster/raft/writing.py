@@ -1,4 +1,4 @@
-"""Writing the journal: on the event loop while the disk is fast and syncs are many, else on a thread."""
+"""Journal writes: on the event loop while the disk is fast and syncs are frequent, otherwise on a thread."""
 
 import asyncio
 import time
@@ -13,7 +13,7 @@ from strongroom_cluster.raft.timeouts import PAUSE_SECONDS, SLOW_SYNC_SECONDS
 
 
 class JournalWriter:
-    """Does the disk work that the consensus core asks for, and tells it when that is done."""
+    """Performs the consensus core's journal writes and reports their completion."""
 
     def __init__(self, place: Place, core: Core) -> None:
         self._place = place
@@ -23,7 +23,7 @@ class JournalWriter:
         self._executor: ThreadPoolExecutor | None = None
 
     def write(self) -> None:
-        """Write and sync what is new."""
+        """Write and sync the pending entries."""
         work = self._core.next_write()
         if work is None:
             return
@@ -33,7 +33,7 @@ class JournalWriter:
         if not self._place.pace.is_slow and began - before < PAUSE_SECONDS:
             try:
                 self._note(_timed(self._place.journal, work))
-            except Exception as error:  # noqa: BLE001  -- nobody knows what is on the disk now
+            except Exception as error:  # noqa: BLE001  -- the state of the disk is now unknown
                 self._core.fail(error)
             else:
                 self._core.synced()
@@ -60,20 +60,20 @@ class JournalWriter:
             self._place.events.log(Event.DISK_SLOW, seconds=round(seconds, 3))
 
     async def finish(self) -> None:
-        """Wait for what the thread is writing."""
+        """Wait for the background write to complete."""
         if self._syncing is not None:
             await asyncio.wait([self._syncing])
             await asyncio.sleep(0)
 
     def close(self) -> None:
-        """End the thread. Idempotent."""
+        """Stop the background thread. Idempotent."""
         if self._executor is not None:
             self._executor.shutdown(wait=True)
             self._executor = None
 
 
 def _timed(journal: RaftJournal, work: Write) -> float:
-    """Write; how many seconds it took."""
+    """Perform a journal write and return its duration in seconds."""
     began = time.perf_counter()
     journal.write(work)
     return time.perf_counter() - began
