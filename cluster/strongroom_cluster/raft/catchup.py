@@ -143,51 +143,53 @@ class Catchup:
         """Store the next chunk from the leader. Respond to an out-of-order chunk with the expected offset."""
         # Follow the leader as for any of its messages. A commit index of 0 implies nothing about this log.
         self._raft.take_entries(peer, part.term)
-        if self._is_known(peer, part):
+        if self._ack_if_in_log(peer, part):
             return
         incoming = self._incoming
         if incoming is None or incoming.index != part.state_index:
             if self._is_finishing:
-                self._want(peer, part, 0)
+                self._request_offset(peer, part, 0)
                 return
             if incoming is not None:
                 incoming.close()
                 self._incoming = None
             if self._full_until > now() or not (part.data or part.is_last):
-                self._want(peer, part, 0)
+                self._request_offset(peer, part, 0)
                 return
             incoming = self._incoming = self._machine.begin_snapshot(part.state_index, part.state_term)
             self._incoming_from = peer
             self._incoming_pace = _Pace(now())
         if self._is_finishing:
-            self._want(peer, part, incoming.stored)
+            self._request_offset(peer, part, incoming.stored)
             return
         if incoming.failure is not None:
-            self._abandon(peer, part, incoming, incoming.failure)
+            self._abandon_snapshot(peer, part, incoming, incoming.failure)
             return
         if part.offset == incoming.offset and (part.data or part.is_last):
-            incoming.write(part.data, lambda: self._stored(peer, part, incoming))
+            incoming.write(part.data, lambda: self._on_part_stored(peer, part, incoming))
             if part.is_last:
                 self._is_finishing = True
-                incoming.finish(lambda error: self._finished(peer, part, incoming, error))
+                incoming.finish(lambda error: self._on_snapshot_finished(peer, part, incoming, error))
         else:
-            self._want(peer, part, incoming.stored)
+            self._request_offset(peer, part, incoming.stored)
 
-    def _stored(self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter) -> None:
+    def _on_part_stored(self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter) -> None:
         """Request more data only once a chunk is written, so a slow disk throttles the leader and memory is bounded."""
         if incoming is self._incoming:
-            self._want(peer, part, incoming.stored)
+            self._request_offset(peer, part, incoming.stored)
             pace, moment = self._incoming_pace, now()
             if pace.is_due(moment):
                 fields = pace.fields(incoming.stored, moment)
                 self._place.events.log(Event.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
 
-    def _want(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
+    def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
         """Send the leader the next expected offset and this node's disk status."""
         room = self._place.space.room if self._full_until <= now() else Room.NONE
-        self._answer(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, room))
+        self._send_response(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, room))
 
-    def _abandon(self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException) -> None:
+    def _abandon_snapshot(
+        self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException
+    ) -> None:
         """Discard an unusable snapshot. The leader resends it, after a delay if the disk was full."""
         self._incoming = None
         incoming.close()
@@ -195,9 +197,9 @@ class Catchup:
             self._full_until = now() + FULL_PAUSE_SECONDS
         why = str(error) or repr(error)
         self._place.events.log(Event.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=why)
-        self._want(peer, part, 0)
+        self._request_offset(peer, part, 0)
 
-    def _is_known(self, peer: str, part: wire.SnapshotPart) -> bool:
+    def _ack_if_in_log(self, peer: str, part: wire.SnapshotPart) -> bool:
         """Acknowledge the snapshot and return True if the log already contains its last included entry.
 
         The log is then retained, including later entries. They may have been acknowledged, so they must not be
@@ -210,17 +212,17 @@ class Catchup:
             self._raft.learn_commit(index)
             self._node.wake()
         known = min(self._raft.commit_index, self._place.journal.durable_index)
-        self._answer(peer, wire.Ack(part.term, known + 1, True, part.round))
+        self._send_response(peer, wire.Ack(part.term, known + 1, True, part.round))
         return True
 
-    def _finished(
+    def _on_snapshot_finished(
         self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException | None
     ) -> None:
         if incoming is not self._incoming:
             return  # this node has withdrawn in the meantime
         if error is not None:
             self._is_finishing = False
-            self._abandon(peer, part, incoming, error)
+            self._abandon_snapshot(peer, part, incoming, error)
             return
         self._ready = (peer, part, incoming)
         self.resume()
@@ -232,14 +234,14 @@ class Catchup:
         peer, part, incoming = self._ready
         self._ready = self._incoming = None
         self._is_finishing = False
-        if self._is_known(peer, part):
+        if self._ack_if_in_log(peer, part):
             incoming.close()
             return
         try:
             incoming.install()
             self._node.installed(part.state_index, part.state_term)
         except StoreFull as error:
-            self._abandon(peer, part, incoming, error)
+            self._abandon_snapshot(peer, part, incoming, error)
             return
         except Exception as failure:  # noqa: BLE001  -- never continue after a partial installation
             self._node.fail(failure)
@@ -250,7 +252,7 @@ class Catchup:
         fields = self._incoming_pace.fields(incoming.offset, now())
         self._place.events.log(Event.SNAPSHOT_INSTALLED, peer=peer, index=part.state_index, **fields)
         if part.term == self._raft.term:
-            self._answer(peer, wire.Ack(part.term, part.state_index + 1, True, part.round))
+            self._send_response(peer, wire.Ack(part.term, part.state_index + 1, True, part.round))
         self._node.wake()
 
     def lost(self, peer: str) -> None:
@@ -266,6 +268,6 @@ class Catchup:
         if incoming is not None:
             incoming.close()
 
-    def _answer(self, peer: str, message: wire.Ack | wire.SnapshotAck) -> None:
+    def _send_response(self, peer: str, message: wire.Ack | wire.SnapshotAck) -> None:
         if message.term == self._raft.term:
             self._place.network.send(peer, message)

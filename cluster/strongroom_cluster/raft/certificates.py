@@ -54,7 +54,7 @@ def make_authority(now: float) -> Authority:
     """Generate a CA. `now` is in Unix seconds."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "strongroom cluster")])
-    moment = _moment(now)
+    moment = _to_datetime(now)
     certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
@@ -64,11 +64,11 @@ def make_authority(now: float) -> Authority:
         .not_valid_before(moment - _SKEW)
         .not_valid_after(moment + dt.timedelta(days=AUTHORITY_DAYS))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage(signs_certificates=True), critical=True)
+        .add_extension(_build_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    return Authority(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
+    return Authority(certificate.public_bytes(serialization.Encoding.PEM), _encode_key(key))
 
 
 def issue(authority: Authority, node_id: str, now: float, *, also_trusted: bytes = b"") -> Credentials:
@@ -82,7 +82,7 @@ def issue(authority: Authority, node_id: str, now: float, *, also_trusted: bytes
     if not isinstance(issuer_key, ec.EllipticCurvePrivateKey):
         raise CertificateInvalid("the authority's key is of another kind")
     key = ec.generate_private_key(ec.SECP256R1())
-    moment = _moment(now)
+    moment = _to_datetime(now)
     certificate = (
         x509.CertificateBuilder()
         .subject_name(x509.Name([]))
@@ -93,7 +93,7 @@ def issue(authority: Authority, node_id: str, now: float, *, also_trusted: bytes
         .not_valid_after(min(moment + dt.timedelta(days=NODE_DAYS), issuer.not_valid_after_utc))
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(node_id)]), critical=True)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage(signs_certificates=False), critical=True)
+        .add_extension(_build_key_usage(signs_certificates=False), critical=True)
         .add_extension(
             x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False
         )
@@ -101,7 +101,7 @@ def issue(authority: Authority, node_id: str, now: float, *, also_trusted: bytes
         .sign(issuer_key, hashes.SHA256())
     )
     pem = certificate.public_bytes(serialization.Encoding.PEM)
-    return Credentials(pem, _key_pem(key), authority.certificate + also_trusted)
+    return Credentials(pem, _encode_key(key), authority.certificate + also_trusted)
 
 
 def renewal_due(credentials: Credentials, now: float) -> bool:
@@ -112,7 +112,7 @@ def renewal_due(credentials: Credentials, now: float) -> bool:
     """
     certificate = x509.load_pem_x509_certificate(credentials.certificate)
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    return not begin <= _moment(now) < begin + (end - begin) / 2
+    return not begin <= _to_datetime(now) < begin + (end - begin) / 2
 
 
 def make_context(credentials: Credentials, *, is_server: bool, protocols: Sequence[str] = ()) -> ssl.SSLContext:
@@ -177,7 +177,7 @@ def is_trusted(tls: ssl.SSLObject | None, trusted: bytes) -> bool:
     return False
 
 
-def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
+def _build_key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=not signs_certificates,
         content_commitment=False,
@@ -191,11 +191,11 @@ def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
     )
 
 
-def _key_pem(key: ec.EllipticCurvePrivateKey) -> SecretBytes:
+def _encode_key(key: ec.EllipticCurvePrivateKey) -> SecretBytes:
     return SecretBytes(
         key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     )
 
 
-def _moment(now: float) -> dt.datetime:
+def _to_datetime(now: float) -> dt.datetime:
     return dt.datetime.fromtimestamp(now, dt.UTC)

@@ -99,14 +99,14 @@ class Configuration:
             for name in set(self.progress) & set(self.members.addresses) - set(members.addresses):
                 self.leaving[name] = (self.members.addresses[name], deadline)
         for name in set(members.addresses) - set(self.members.addresses):
-            self._forget(name)  # it may return with an empty log, so its old match index must not count
+            self._reset_peer(name)  # it may return with an empty log, so its old match index must not count
         if members != self.members:
             voters, learners = (",".join(sorted(names)) for names in (members.voters, members.learners))
             self._place.events.log(
                 Event.MEMBERS, index=self._members_at, voters=voters, learners=learners, format=members.format
             )
         self.members = members
-        self._meet()
+        self._update_peers()
 
     def adopt_anew(self) -> None:
         """Adopt the configuration even if the log is unchanged, because the state machine's may differ."""
@@ -198,7 +198,7 @@ class Configuration:
         }
         if gone:
             self.leaving = {name: left for name, left in self.leaving.items() if name not in gone}
-            self._meet()
+            self._update_peers()
 
     def review_space(self) -> None:
         """Recompute whether disk space allows commands to be committed. Call whenever that may have changed."""
@@ -206,14 +206,14 @@ class Configuration:
         others = [progress[name].room for name in voters if name in self.connected and name in progress]
         self.outlook = look(len(voters), self._place.space.room, others)
 
-    def _forget(self, name: str) -> None:
+    def _reset_peer(self, name: str) -> None:
         self.leaving.pop(name, None)
         self._raft.forget(name)
         progress = self.progress.pop(name, None)
         if progress is not None:
             progress.end_snapshot()
 
-    def _meet(self) -> None:
+    def _update_peers(self) -> None:
         """Connect to the members, and to removed nodes that have not yet received their removal."""
         leaving = {name: address for name, (address, _) in self.leaving.items() if name not in self.members}
         addresses = {**self.members.addresses, **leaving}

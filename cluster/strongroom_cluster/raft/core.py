@@ -229,7 +229,7 @@ class Core:
                 self.configuration.release(moment)
             self.reads.refuse_misplaced()
             if self.raft.is_leader:
-                self._lead(moment)
+                self._run_leader_duties(moment)
             else:
                 self.handover.end()
                 self.reads.seek(moment)
@@ -239,7 +239,7 @@ class Core:
             if self.raft.applied_index < behind and self.space.may_try(Part.STORE, moment):
                 self.wake()
 
-    def _lead(self, moment: float) -> None:
+    def _run_leader_duties(self, moment: float) -> None:
         """Replicate new entries and perform the leader's other periodic work."""
         if self.followers.has_news(moment):
             self.raft.send_entries()
@@ -306,10 +306,10 @@ class Core:
             if self.reads.take(peer, message):
                 self.reads.seek(now())
             else:
-                self._receive(peer, message)
+                self._dispatch_message(peer, message)
                 self.wake()
 
-    def _receive(self, peer: str, message: wire.Message) -> None:  # noqa: C901, PLR0912  -- one case per type
+    def _dispatch_message(self, peer: str, message: wire.Message) -> None:  # noqa: C901, PLR0912  -- one case per type
         match message:
             case wire.Append():
                 self.following.on_append(peer, message)

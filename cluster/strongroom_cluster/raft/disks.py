@@ -37,7 +37,7 @@ class Disks:
             self._place.events.log(Event.DISK_SPACE, free_bytes=free_bytes)
         else:
             self._place.events.log(Event.DISK_LOW, free_bytes=free_bytes, needed_bytes=space.needed_bytes)
-            self._wait_for_others()
+            self._delay_transfer()
         self._configuration.review_space()
         return True
 
@@ -49,7 +49,7 @@ class Disks:
         elif was_full:
             progress.restart(progress.acked + 1 if progress.acked else progress.next_index)
         if room is Room.PLENTY:
-            self._wait_for_others()  # space may be back everywhere, and this node has not noticed yet
+            self._delay_transfer()  # space may be back everywhere, and this node has not noticed yet
         self._place.events.log(Event.PEER_ROOM, peer=peer, room=room.name.lower())
         self._configuration.review_space()
 
@@ -63,6 +63,6 @@ class Disks:
             self._leave_at = moment + HANDOVER_PAUSE_SECONDS
         return bool(is_due)
 
-    def _wait_for_others(self) -> None:
+    def _delay_transfer(self) -> None:
         """Delay a leadership transfer until all peers have had time to report their disk status."""
         self._leave_at = max(self._leave_at, now() + 2 * RETRY_SECONDS)

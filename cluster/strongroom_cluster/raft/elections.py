@@ -52,7 +52,7 @@ class Elections:
         """Record contact with the leader of the current term."""
         self._leader_heard = now()
         self._is_leader_lost = False
-        self._ask_no_more()
+        self._cancel_pre_vote()
 
     def lose_leader(self) -> None:
         """Campaign soon, and allow others to, because the leader disconnected, as when its process exits.
@@ -84,14 +84,14 @@ class Elections:
         If the disk is full, the term is not adopted. A leader steps down anyway, because other nodes are in that term.
         """
         self._owed.drop()
-        self._ask_no_more()
+        self._cancel_pre_vote()
         self._why_lost = HANDED_OVER if self._handover.successor is not None else NEWER_TERM
         try:
             if now() >= self._unsaved_until:
                 self._raft.follow(term)
                 return True
         except JournalFull as error:
-            self._note_unsaved(error)
+            self._record_save_failure(error)
         if self._raft.is_leader:
             self._raft.resign()
         return False
@@ -110,7 +110,7 @@ class Elections:
             self._raft.tick()
         except JournalFull as error:
             self._raft.resign()  # it had become a candidate but sent no RequestVote
-            self._note_unsaved(error)
+            self._record_save_failure(error)
         self._is_transfer = False
 
     def _gate_election(self) -> None:
@@ -138,9 +138,9 @@ class Elections:
         elif self._is_pre_elected:
             self._is_pre_elected = False
         else:
-            self._ask_for_votes()
+            self._start_pre_vote()
 
-    def _ask_for_votes(self) -> None:
+    def _start_pre_vote(self) -> None:
         """Start a pre-vote. Responses count until the next election timeout."""
         place, term = self._place, self._raft.term
         place.stats.heartbeats_missed += 1
@@ -179,7 +179,7 @@ class Elections:
             self._votes.add(peer)
             self._raft.take_vote(peer, message.term)
 
-    def _ask_no_more(self) -> None:
+    def _cancel_pre_vote(self) -> None:
         """Cancel the pre-vote, so that late responses are ignored."""
         self._pre_votes = None
         self._is_pre_elected = False
@@ -204,10 +204,10 @@ class Elections:
             events.log(Event.PRE_VOTE_REFUSED, peer=peer, term=message.term, reason=reason)
         else:
             events.log(Event.PRE_VOTE_GRANTED, peer=peer, term=message.term)
-            self._give_way(peer)
+            self._yield_to_candidate(peer)
         self._place.network.send(peer, wire.PreVote(message.term, self._raft.term, not reason))
 
-    def _give_way(self, peer: str) -> None:
+    def _yield_to_candidate(self, peer: str) -> None:
         """Briefly delay this node's campaign in favor of `peer`, to avoid a split vote.
 
         If both nodes are running a pre-vote, the one with the lower ID continues.
@@ -215,7 +215,7 @@ class Elections:
         is_asking = self._pre_votes is not None or self._is_pre_elected
         if (is_asking and self._place.name < peer) or self._raft.is_successor:
             return
-        self._ask_no_more()
+        self._cancel_pre_vote()
         pause = self._place.timings.give_way_pause(self._place.random())
         self._raft.election_deadline = now() + pause
 
@@ -232,9 +232,9 @@ class Elections:
         try:
             self._raft.take_vote_request(peer, message.term, message.last_index, message.last_term)
         except JournalFull as error:
-            self._note_unsaved(error)
+            self._record_save_failure(error)
 
-    def _note_unsaved(self, error: JournalFull) -> None:
+    def _record_save_failure(self, error: JournalFull) -> None:
         """Record that the term and vote could not be persisted. They do not take effect; a later attempt retries."""
         if self._unsaved_until <= now():
             self._unsaved_until = now() + RETRY_SECONDS

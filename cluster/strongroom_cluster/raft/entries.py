@@ -77,7 +77,7 @@ class Entries:
         began = time.perf_counter() if end >= first else 0.0
         for index in range(first, end + 1):
             try:
-                term = self._apply(index)
+                term = self._apply_entry(index)
             except StoreFull:
                 self._disks.note(Part.STORE, is_full=True)
                 break  # retried later; no subsequent entry is applied before it
@@ -85,15 +85,15 @@ class Entries:
             if pending is not None:
                 pending.settled(index if pending.term == term else None)
         if raft.applied_index >= first:
-            self._note_applied(raft.applied_index + 1 - first, time.perf_counter() - began)
+            self._record_apply_stats(raft.applied_index + 1 - first, time.perf_counter() - began)
         if space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
             self._disks.note(Part.STORE, is_full=False)
         self._reads.settle(raft.applied_index)
         journal.trim(raft.applied_index)
         if self.pending and raft.is_settled:
-            self._refuse_overtaken()
+            self._reject_overwritten()
 
-    def _apply(self, index: int) -> int:
+    def _apply_entry(self, index: int) -> int:
         """Apply an entry and return its term. Raises StoreFull without changing anything."""
         data, _, term = self._place.journal.entry_at(index)
         is_restore = data[0] == wire.KIND_RESTORE
@@ -111,13 +111,13 @@ class Entries:
             self._configuration.end_rescue()
         return term
 
-    def _note_applied(self, entries: int, seconds: float) -> None:
+    def _record_apply_stats(self, entries: int, seconds: float) -> None:
         stats = self._place.stats
         stats.applied += entries
         stats.apply_entries.observe(entries)
         stats.apply_seconds.observe(seconds)
 
-    def _refuse_overtaken(self) -> None:
+    def _reject_overwritten(self) -> None:
         """Reject proposals from earlier terms that are pending after this term's first entry: they were overwritten."""
         for index in [index for index, pending in self.pending.items() if pending.term < self._raft.term]:
             self.pending.pop(index).settled(None)

@@ -69,7 +69,7 @@ def match(journal: RaftJournal, message: Append, *, truncates_conflicts_only: bo
     if previous > journal.last_index:
         return Verdict(verified=None, wanted=journal.last_index + 1)
     if journal.term_at(previous) != term:
-        return Verdict(verified=None, wanted=_first_of_term(journal, previous))
+        return Verdict(verified=None, wanted=_find_term_start(journal, previous))
     if truncates_conflicts_only:
         known = 0
         while known < len(entries) and journal.term_at(entries[known][1]) == entries[known][2]:
@@ -81,7 +81,7 @@ def match(journal: RaftJournal, message: Append, *, truncates_conflicts_only: bo
     return Verdict(verified, 0, previous, term, entries, truncates)
 
 
-def _first_of_term(journal: RaftJournal, index: int) -> int:
+def _find_term_start(journal: RaftJournal, index: int) -> int:
     """Return the first uncommitted index of a conflicting term, so that the leader can skip the term in one step."""
     term = journal.term_at(index)
     while index > journal.commit_index + 1 and journal.term_at(index - 1) == term:

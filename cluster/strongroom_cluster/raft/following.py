@@ -78,7 +78,7 @@ class Following:
         else:
             raft.take_entries(peer, message.term, commit)
         self._configuration.adopt()
-        self._confirm(peer, verdict.verified, message)
+        self._acknowledge_append(peer, verdict.verified, message)
 
     def on_heartbeat(self, peer: str, message: wire.Append) -> bool:
         """Handle a heartbeat on the fast path if it carries nothing new. Return whether it was handled."""
@@ -92,7 +92,7 @@ class Following:
         self._send_ack(peer, min(message.previous_index, self._place.journal.durable_index) + 1, message.round)
         return True
 
-    def _confirm(self, peer: str, verified: int, message: wire.Append) -> None:
+    def _acknowledge_append(self, peer: str, verified: int, message: wire.Append) -> None:
         """Acknowledge a heartbeat immediately with the durable index, and entries once they are durable."""
         term = self._raft.term
         self.verified = max(self.verified, (term, verified))

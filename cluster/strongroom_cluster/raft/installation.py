@@ -79,11 +79,11 @@ def finish_installation(folder: Folder) -> None:
     """
     intent = folder.path / _INTENT
     if intent.exists():
-        _finish(folder, intent)
+        _resume_installation(folder, intent)
     shutil.rmtree(folder.path / DRAFT, ignore_errors=True)
 
 
-def _finish(folder: Folder, intent: Path) -> None:
+def _resume_installation(folder: Folder, intent: Path) -> None:
     try:
         index = declared(intent)
     except (ValueError, KeyError, TypeError) as error:
@@ -174,7 +174,7 @@ class FileWriter:
 
     def finish(self, done: Callable[[BaseException | None], None]) -> None:
         """Verify the hash and sync on the background thread, then call `done`."""
-        ending = asyncio.wrap_future(self._executor.submit(self._end))
+        ending = asyncio.wrap_future(self._executor.submit(self._verify_and_sync))
         ending.add_done_callback(lambda ended: done(ended.exception()))
 
     def install(self) -> None:
@@ -190,11 +190,11 @@ class FileWriter:
 
     def clear(self) -> None:
         """Delete the replaced files once the journal has been reset."""
-        self._executor.submit(self._clear)
+        self._executor.submit(self._delete_replaced_files)
 
     def close(self) -> None:
         """Discard the snapshot."""
-        self._executor.submit(self._discard)
+        self._executor.submit(self._discard_draft)
 
     # Run on the background thread
 
@@ -216,7 +216,7 @@ class FileWriter:
         except Exception as error:  # noqa: BLE001  -- reported by `finish`
             self.failure = error
 
-    def _end(self) -> None:
+    def _verify_and_sync(self) -> None:
         store, self._store = self._store, None
         if store is None:
             raise self.failure or SnapshotInvalid("there is nowhere to write")
@@ -231,9 +231,9 @@ class FileWriter:
             store.sync()
         finally:
             store.close()
-        self._prepare()
+        self._prepare_files()
 
-    def _prepare(self) -> None:
+    def _prepare_files(self) -> None:
         """Create all files in advance, so that the installation only has to rename them."""
         checkpoint, live, journal = (self._draft / name for name in (_CHECKPOINT, _LIVE, _JOURNAL))
         (checkpoint / "lock.mdb").unlink(missing_ok=True)
@@ -245,13 +245,13 @@ class FileWriter:
         for folder in (checkpoint, live, journal, self._draft):
             sync_folder(folder)
 
-    def _discard(self) -> None:
+    def _discard_draft(self) -> None:
         if self._store is not None:
             self._store.close()
             self._store = None
         shutil.rmtree(self._draft, ignore_errors=True)
 
-    def _clear(self) -> None:
+    def _delete_replaced_files(self) -> None:
         shutil.rmtree(self._draft, ignore_errors=True)
         for index, path in checkpoints(self._folder).items():
             if index < self.index:

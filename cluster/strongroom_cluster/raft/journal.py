@@ -121,7 +121,7 @@ class RaftJournal:
         if first == 1 or first == index + 1:
             self._entries.append((bytes([KIND_NOTHING]), first - 1, 0 if first == 1 else term))
         for entry in self._storage.replay(first - 1):
-            self._remember((entry.data, entry.index, entry.term))
+            self._add_to_memory((entry.data, entry.index, entry.term))
         applied = [restored for restored, _ in self.restores if restored <= index]
         if applied:
             self.restored_at(applied[-1])
@@ -280,20 +280,20 @@ class RaftJournal:
             reached = min(reached, *(step if isinstance(step, int) else step[1] - 1 for step in undone))
             later, self._steps = self._steps, undone
             for step in later:
-                self._queue(step)
+                self._queue_step(step)
         self.durable_index = max(self.durable_index, reached)
         self._writing_last = -1
         if self.acknowledged.is_missing:
             self.acknowledged.look(End(self.entry_at(self.durable_index)[2], self.durable_index))
 
-    def _queue(self, step: LogEntry | int) -> None:
+    def _queue_step(self, step: LogEntry | int) -> None:
         """Queue a step. A truncation also drops the queued entries that it would delete."""
         if isinstance(step, int):
             while self._steps and not isinstance(last := self._steps[-1], int) and last[1] > step:
                 self._steps.pop()
         self._steps.append(step)
 
-    def _remember(self, entry: LogEntry) -> None:
+    def _add_to_memory(self, entry: LogEntry) -> None:
         self._entries.append(entry)
         self._bytes += len(entry[0])
         if entry[0][0] == KIND_MEMBERS:
@@ -308,8 +308,8 @@ class RaftJournal:
         if idx != self.last_index + 1:
             raise LogDiverged(f"entry {idx} does not follow {self.last_index}")
         entry = (command, idx, term)
-        self._remember(entry)
-        self._queue(entry)
+        self._add_to_memory(entry)
+        self._queue_step(entry)
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
         """Truncate the log at a list position. Raises LogDiverged if that would delete a committed entry."""
@@ -324,7 +324,7 @@ class RaftJournal:
             self.restores.pop()
         self.durable_index = min(self.durable_index, index - 1)
         self._writing_last = min(self._writing_last, index - 1) if self._writing_last >= 0 else -1
-        self._queue(index - 1)
+        self._queue_step(index - 1)
 
     def deleteEntriesTo(self, entryTo: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
         """Evict the oldest entries from memory. The checkpointer compacts the files."""

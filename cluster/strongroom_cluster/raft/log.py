@@ -291,7 +291,7 @@ class RaftLog:
             self.core.transfer(target)
         except ProposalRefused:
             return not self.core.raft.is_leader
-        self._note_state()
+        self._publish_state()
         deadline = now() + self._timings.transfer_seconds_max
         while self.core.raft.is_leader and now() < deadline and self.core.failure is None:  # noqa: ASYNC110  -- ticks drive it
             await asyncio.sleep(self._timings.tick_seconds)
@@ -331,7 +331,7 @@ class RaftLog:
             moment = now()
             if moment >= self._look_at:
                 self._look_at = moment + RETRY_SECONDS
-                self._look_at_disk()
+                self._check_free_space()
                 if self.core.raft.is_leader:
                     self.core.followers.note_contact()
             self._pump()
@@ -339,7 +339,7 @@ class RaftLog:
             pause = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
             self._ticking = self._loop.call_later(pause, self._tick)
 
-    def _look_at_disk(self) -> None:
+    def _check_free_space(self) -> None:
         try:
             self.core.note_free(self._free_bytes())
         except OSError as error:  # the next write will show whether the disk still works
@@ -352,10 +352,10 @@ class RaftLog:
             return
         self.core.pump()
         self._writer.write()
-        self._note_state()
+        self._publish_state()
         self._watchers.note_applied(self.core.raft.applied_index, self.core.fail)
 
-    def _note_state(self) -> None:
+    def _publish_state(self) -> None:
         watchers, failure = self._watchers, self.core.failure
         if failure is not None:
             if watchers.state is not Leadership.FAILED:

@@ -82,7 +82,7 @@ class RaftMachine:
 
     def begin_snapshot(self, index: int, term: int) -> SnapshotWriter:
         """Prepare to receive the snapshot at `index`."""
-        return self._snapshots.open_writer(index, term, lambda: self._installed(is_restored=False))
+        return self._snapshots.open_writer(index, term, lambda: self._on_installed(is_restored=False))
 
     def _restore(self, index: int, term: int, stage: bytes) -> None:
         if index != self.machine.applied_index + 1:
@@ -90,9 +90,9 @@ class RaftMachine:
         if not self._stages.has(stage):
             raise CommandInvalid(f"entry {index} restores a snapshot that is not staged here")
         self._stages.install(stage, index, term)
-        self._installed(is_restored=True)
+        self._on_installed(is_restored=True)
 
-    def _installed(self, *, is_restored: bool) -> None:
+    def _on_installed(self, *, is_restored: bool) -> None:
         self.is_restored = is_restored
         self.machine.reload()
         self.era += 1

@@ -89,7 +89,7 @@ class Acknowledged:
     def add(self, end: End) -> None:
         """Raise the watermark to `end`, which is durable and may now be acknowledged."""
         if end > self.newest:
-            self._say(end)
+            self._set_watermark(end)
 
     def cut(self, index: int) -> None:
         """Clear the watermark before conflicting, uncommitted entries after `index` are truncated.
@@ -97,12 +97,12 @@ class Acknowledged:
         The change is synced first: a power failure in between must not leave a watermark without its entry.
         """
         if self.newest.last_index > index and not self.is_missing:
-            self._say(NOWHERE, is_synced=True)
+            self._set_watermark(NOWHERE, is_synced=True)
 
     def restart(self, end: End) -> None:
         """Update the watermark after a leader's snapshot has reset the log to `end`."""
         if end > self.newest or not self.is_missing:
-            self._say(end)
+            self._set_watermark(end)
         self.look(end)
 
     def look(self, end: End) -> None:
@@ -117,7 +117,7 @@ class Acknowledged:
 
     def give_up(self, end: End) -> None:
         """Lower the watermark to `end` because an operator has accepted the loss."""
-        self._say(end, is_synced=True)
+        self._set_watermark(end, is_synced=True)
         self.is_missing = False
 
     def save_term(self, term: int) -> None:
@@ -128,7 +128,7 @@ class Acknowledged:
         """Close the watermark's storage. Idempotent."""
         self._mark.close()
 
-    def _say(self, end: End, *, is_synced: bool = False) -> None:
+    def _set_watermark(self, end: End, *, is_synced: bool = False) -> None:
         self.newest = end
         self._mark.save_end(end, is_synced=is_synced)
 
@@ -154,11 +154,11 @@ class FileMark:
 
     def save_end(self, end: End, *, is_synced: bool = False) -> None:
         """Write the record of the log's end."""
-        self._write(0, _encode(end), is_synced=is_synced)
+        self._write(0, _encode_record(end), is_synced=is_synced)
 
     def save_term(self, term: int) -> None:
         """Write the record of the term."""
-        self._write(_SECTOR_BYTES, _encode(End(term, 0)), is_synced=False)
+        self._write(_SECTOR_BYTES, _encode_record(End(term, 0)), is_synced=False)
 
     def close(self) -> None:
         """Close the file."""
@@ -186,6 +186,6 @@ class FileMark:
                 raise
 
 
-def _encode(end: End) -> bytes:
+def _encode_record(end: End) -> bytes:
     fields = _FIELDS.pack(_FORMAT, *end)
     return _CRC.pack(crc32(fields)) + fields

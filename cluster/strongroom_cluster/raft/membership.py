@@ -120,7 +120,7 @@ def common_format(members: Members, name: str, connected: Mapping[str, int]) -> 
 
 def encode_members(members: Members) -> bytes:
     """Encode a configuration for the log. Equal configurations produce equal bytes."""
-    nodes = [_pairs(members.voters), _pairs(members.learners)]
+    nodes = [_to_sorted_pairs(members.voters), _to_sorted_pairs(members.learners)]
     if members.format > OLDEST:
         return codec.pack([_FORMAT_RAISED, *nodes, members.generation, members.format])
     if members.generation:
@@ -153,7 +153,7 @@ def decode_members(data: bytes) -> Members:
             raise MembersInvalid("a configuration has a wrong shape or version")
 
 
-def _pairs(nodes: Mapping[str, str]) -> list[list[str]]:
+def _to_sorted_pairs(nodes: Mapping[str, str]) -> list[list[str]]:
     return [[name, nodes[name]] for name in sorted(nodes)]
 
 

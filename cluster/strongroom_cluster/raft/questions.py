@@ -26,7 +26,7 @@ class ReadQuestions:
         else:
             self._readers = [answered]
             self._sending = loop.call_soon(self._send)
-            self._core.read(partial(self._answer, now(), self._readers))  # may call back immediately
+            self._core.read(partial(self._resolve_batch, now(), self._readers))  # may call back immediately
         return answered
 
     def close(self) -> None:
@@ -43,7 +43,7 @@ class ReadQuestions:
         self.close()
         self._core.ask()
 
-    def _answer(self, began: float, readers: list[asyncio.Future[int | None]], index: int | None) -> None:
+    def _resolve_batch(self, began: float, readers: list[asyncio.Future[int | None]], index: int | None) -> None:
         if readers is self._readers:
             self._readers = None
         if index is None:

@@ -58,9 +58,9 @@ class ReadIndexes:
     def seek(self, moment: float) -> None:
         """Send the messages that pending reads need, unless a request is already in flight."""
         if not self._raft.is_leader:
-            self._question(moment)
+            self._request_read_index(moment)
         elif self._proved.needs_round and not self._proved.is_under_way and self._raft.is_settled:
-            self._prove(moment)
+            self._confirm_leadership(moment)
 
     def refuse_misplaced(self) -> None:
         """Fail the reads that were queued for this node's previous role."""
@@ -79,7 +79,7 @@ class ReadIndexes:
         self._proved.expire(moment)
         self._asked.expire(moment)
 
-    def _prove(self, moment: float) -> None:
+    def _confirm_leadership(self, moment: float) -> None:
         """Confirm leadership for pending reads by contacting only as many followers as a quorum needs.
 
         The followers that responded most recently are chosen. If one does not respond, the next heartbeat reaches all.
@@ -100,7 +100,7 @@ class ReadIndexes:
         for _, name in witnesses:
             self._followers.send_entries(name, progress[name])
 
-    def _question(self, moment: float) -> None:
+    def _request_read_index(self, moment: float) -> None:
         """Request a read index from the leader if any read is waiting for one."""
         leader = self._raft.leader
         if self._asked.is_idle or leader is None or leader == self._place.name:

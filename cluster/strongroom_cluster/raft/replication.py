@@ -105,10 +105,10 @@ class Followers:
             return
         if message.next_index > self._place.journal.last_index + 1:
             return
-        self._hear(peer, progress, message.round, message.room)
+        self._record_status(peer, progress, message.round, message.room)
         if message.is_success:
             self._catchup.caught_up(peer, progress)
-            self._note_durable(peer, progress, message)
+            self._advance_match_index(peer, progress, message)
             self._send_more(peer, progress)
         elif progress.refuse(message.next_index, message.round, self._round):
             self._raft.note_durable(peer, progress.acked)  # lower than before if the follower lost entries
@@ -128,29 +128,29 @@ class Followers:
             return False
         if progress.snapshot is not None or progress.next_index <= self._place.journal.last_index:
             return False
-        self._note_durable(peer, progress, message)
-        self._note_answer(peer, progress, message.round)
+        self._advance_match_index(peer, progress, message)
+        self._record_response(peer, progress, message.round)
         return True
 
     def on_snapshot_ack(self, peer: str, message: wire.SnapshotAck) -> None:
         """Handle an InstallSnapshot response."""
         progress = self._configuration.progress.get(peer)
         if self._raft.is_leader and message.term == self._raft.term and progress is not None:
-            self._hear(peer, progress, message.round, message.room)
+            self._record_status(peer, progress, message.round, message.room)
             self._catchup.on_ack(peer, message)
 
-    def _hear(self, peer: str, progress: Progress, number: int, room: int) -> None:
-        self._note_answer(peer, progress, number)
+    def _record_status(self, peer: str, progress: Progress, number: int, room: int) -> None:
+        self._record_response(peer, progress, number)
         if room != progress.room:
             self._disks.note_peer(peer, progress, Room.of(room))
 
-    def _note_answer(self, peer: str, progress: Progress, number: int) -> None:
+    def _record_response(self, peer: str, progress: Progress, number: int) -> None:
         self._raft.note_answer(peer)
         if number > progress.round:
             progress.round = number
             self.settle_reads()
 
-    def _note_durable(self, peer: str, progress: Progress, message: wire.Ack) -> None:
+    def _advance_match_index(self, peer: str, progress: Progress, message: wire.Ack) -> None:
         """Advance a follower's match index, which the commit rule counts."""
         progress.accept(message.next_index, message.round)
         self._raft.note_durable(peer, progress.acked)

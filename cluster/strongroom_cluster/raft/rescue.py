@@ -82,7 +82,7 @@ def read_peers(path: Path, node_id: str) -> Members:
     voters: dict[str, str] = {}
     learners: dict[str, str] = {}
     for number, peer in enumerate(peers, 1):
-        name, address, is_voter = _peer(path, number, peer)
+        name, address, is_voter = _parse_peer(path, number, peer)
         if name in voters or name in learners or address in {*voters.values(), *learners.values()}:
             raise RescueRefused(f"{path}: entry {number} has the id or the address of another one")
         (voters if is_voter else learners)[name] = address
@@ -96,7 +96,7 @@ def read_peers(path: Path, node_id: str) -> Members:
         raise RescueRefused(f"{path}: {error}") from error
 
 
-def _peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
+def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
     """Return an entry's node ID, its address and whether it is a voter. Raises RescueRefused."""
     match peer:
         case dict() if unknown := sorted(peer.keys() - _KEYS):

@@ -143,7 +143,7 @@ class Restoration:
         if order is None:
             return
         for peer in [peer for peer, sending in self._sending.items() if sending.stage == order.stage]:
-            self._stop(peer)
+            self._stop_sending(peer)
         for peer in self._configuration.progress:
             self._place.network.send(peer, wire.StageEnd(self._raft.term, order.stage))
         self.tidy()
@@ -152,9 +152,9 @@ class Restoration:
     def pump(self, moment: float) -> None:
         """Advance the requested restore and delete abandoned staged states."""
         for peer in [peer for peer in self._sending if peer not in self._configuration.progress]:
-            self._stop(peer)
+            self._stop_sending(peer)
         if self._order is not None:
-            self._advance(self._order, moment)
+            self._advance_restore(self._order, moment)
         if moment - self._heard > FORGOTTEN_SECONDS:
             self._heard = moment
             self.tidy()
@@ -169,7 +169,7 @@ class Restoration:
             self._drop_incoming()
         self._stages.keep(needed)
 
-    def _advance(self, order: _Order, moment: float) -> None:
+    def _advance_restore(self, order: _Order, moment: float) -> None:
         members = self._configuration.members
         voters = set(members.voters)
         held = {peer for peer in voters if peer == self._place.name or order.stage in self._holders.get(peer, ())}
@@ -197,13 +197,13 @@ class Restoration:
     def began_term(self) -> None:
         """Reset the peers' staging progress for a new term."""
         for peer in list(self._sending):
-            self._stop(peer)
+            self._stop_sending(peer)
         self._holders.clear()
         self._refused.clear()
 
     def lost(self, peer: str) -> None:
         """Reset the staging progress of a disconnected peer, which may return without its staged state."""
-        self._stop(peer)
+        self._stop_sending(peer)
         self._holders.pop(peer, None)
         self._refused.pop(peer, None)
         if self._incoming is not None and self._incoming.peer == peer:
@@ -212,7 +212,7 @@ class Restoration:
     def before_apply(self) -> None:
         """Stop sending both staged states and snapshots, because a staged state is about to replace the store."""
         for peer in list(self._sending):
-            self._stop(peer)
+            self._stop_sending(peer)
         for progress in self._configuration.progress.values():
             progress.end_snapshot()
 
@@ -231,10 +231,10 @@ class Restoration:
 
     def send(self, peer: str, progress: Progress, number: int) -> None:
         """Send the chunks of a state that a peer lacks, as far as the window allows."""
-        stage = self._lacking(peer, progress)
+        stage = self._find_missing_stage(peer, progress)
         sending = self._sending.get(peer)
         if sending is not None and sending.stage != stage:
-            self._stop(peer)
+            self._stop_sending(peer)
             sending = None
         if stage is None:
             return
@@ -245,7 +245,7 @@ class Restoration:
             sending.outgoing.note_round()
         self._send_parts(peer, sending, number)
 
-    def _lacking(self, peer: str, progress: Progress) -> bytes | None:
+    def _find_missing_stage(self, peer: str, progress: Progress) -> bytes | None:
         if progress.snapshot is not None or progress.next_index <= self._place.journal.base_index:
             return None  # it is receiving a snapshot, which must precede the log entries
         if now() - self._refused.get(peer, float("-inf")) < REFUSED_SECONDS:
@@ -271,14 +271,14 @@ class Restoration:
             return
         if message.is_refused:
             self._refused[peer] = now()
-            self._stop(peer)
+            self._stop_sending(peer)
             self._node.wake()
             return
         if message.is_whole:
             self._moved = now()
             self._refused.pop(peer, None)
             self._holders.setdefault(peer, set()).add(message.stage)
-            self._stop(peer)
+            self._stop_sending(peer)
             self._node.wake()
             return
         if message.stage in self._holders.get(peer, ()):
@@ -292,7 +292,7 @@ class Restoration:
                 self._moved = now()
                 self._send_parts(peer, sending, message.round)
 
-    def _stop(self, peer: str) -> None:
+    def _stop_sending(self, peer: str) -> None:
         sending = self._sending.pop(peer, None)
         if sending is not None:
             sending.outgoing.reader.close()
@@ -305,7 +305,7 @@ class Restoration:
             if data[0] == wire.KIND_RESTORE and index > self._place.journal.base_index:
                 stage = data[1:]
                 if (index, stage) not in self._place.journal.restores and not self._stages.has(stage):
-                    self._answer(peer, wire.StageAck(message.term, stage, 0, False, False, message.round))
+                    self._send_response(peer, wire.StageAck(message.term, stage, 0, False, False, message.round))
                     return structs.replace(message, entries=message.entries[:at])
         return message
 
@@ -323,7 +323,7 @@ class Restoration:
     def _on_part(self, peer: str, part: wire.StagePart) -> None:
         self._heard = now()
         if self._stages.has(part.stage):
-            self._answer(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
+            self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
             return
         incoming = self._incoming
         if incoming is not None and (incoming.peer, incoming.term) != (peer, part.term):
@@ -333,16 +333,16 @@ class Restoration:
             if incoming is not None and incoming.is_finishing:
                 return
             if part.offset:
-                self._answer(peer, wire.StageAck(part.term, part.stage, 0, False, False, part.round))
+                self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, False, part.round))
                 return
             self.tidy()
             incoming = self._incoming = _Incoming(part.stage, peer, part.term, self._stages.receive(part.stage))
         if part.offset != incoming.offset or incoming.is_finishing or not (part.data or part.is_last):
-            self._wants(peer, part, incoming)
+            self._request_next_part(peer, part, incoming)
             return
         incoming.offset += len(part.data)
         incoming.is_finishing = part.is_last
-        incoming.writer.write(part.data, lambda error: self._stored(peer, part, incoming, error))
+        incoming.writer.write(part.data, lambda error: self._on_part_stored(peer, part, incoming, error))
 
     def _drop_incoming(self) -> None:
         """Discard the incoming state unless its last chunk has arrived."""
@@ -351,37 +351,41 @@ class Restoration:
             incoming.writer.close()
             self._incoming = None
 
-    def _stored(self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException | None) -> None:
+    def _on_part_stored(
+        self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException | None
+    ) -> None:
         if incoming is not self._incoming:
             return
         if error is not None:
-            self._refuse(peer, part, incoming, error)
+            self._reject_stage(peer, part, incoming, error)
             return
         incoming.stored += len(part.data)
-        self._wants(peer, part, incoming)
+        self._request_next_part(peer, part, incoming)
         if part.is_last:
-            incoming.writer.finish(lambda failure: self._finished(peer, part, incoming, failure))
+            incoming.writer.finish(lambda failure: self._on_stage_finished(peer, part, incoming, failure))
 
-    def _finished(self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException | None) -> None:
+    def _on_stage_finished(
+        self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException | None
+    ) -> None:
         if incoming is not self._incoming:
             return
         if error is not None:
-            self._refuse(peer, part, incoming, error)
+            self._reject_stage(peer, part, incoming, error)
             return
         self._incoming = None
         _log.info("snapshot staged", node=self._place.name, leader=peer)
-        self._answer(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
+        self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
 
-    def _refuse(self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException) -> None:
+    def _reject_stage(self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException) -> None:
         self._incoming = None
         incoming.writer.close()
         _log.warning("snapshot not staged", node=self._place.name, leader=peer, reason=str(error))
-        self._answer(peer, wire.StageAck(part.term, part.stage, 0, False, True, part.round))
+        self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, True, part.round))
 
-    def _wants(self, peer: str, part: wire.StagePart, incoming: _Incoming) -> None:
+    def _request_next_part(self, peer: str, part: wire.StagePart, incoming: _Incoming) -> None:
         """Acknowledge only the stored bytes, so that a slow disk throttles the sender."""
-        self._answer(peer, wire.StageAck(part.term, part.stage, incoming.stored, False, False, part.round))
+        self._send_response(peer, wire.StageAck(part.term, part.stage, incoming.stored, False, False, part.round))
 
-    def _answer(self, peer: str, message: wire.StageAck) -> None:
+    def _send_response(self, peer: str, message: wire.StageAck) -> None:
         if message.term == self._raft.term:
             self._place.network.send(peer, message)

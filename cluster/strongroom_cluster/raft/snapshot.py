@@ -51,16 +51,16 @@ def stream(items: Iterator[tuple[bytes, bytes]], index: int, term: int) -> Itera
         flat += (key, record)
         size += len(key) + len(record)
         if size >= BLOCK_BYTES:
-            yield _block(flat, digest.update)
+            yield _encode_block(flat, digest.update)
             flat, size = [], 0
     if flat:
-        yield _block(flat, digest.update)
+        yield _encode_block(flat, digest.update)
     end = _LENGTH.pack(0)
     digest.update(end)
     yield end + digest.digest()
 
 
-def _block(flat: list[bytes], update: Callable[[bytes], None]) -> bytes:
+def _encode_block(flat: list[bytes], update: Callable[[bytes], None]) -> bytes:
     packed = _pack(flat)
     block: bytes = _LENGTH.pack(len(packed)) + packed
     update(block)
@@ -80,24 +80,24 @@ class Meter:
         """Count the next record."""
         short, long = len(key), len(record)
         self._payload += short + long
-        self._packed += short + long + _mark_bytes(short) + _mark_bytes(long)
+        self._packed += short + long + _measure_bin_header(short) + _measure_bin_header(long)
         self._parts += 2
         if self._payload >= BLOCK_BYTES:
-            self._close()
+            self._close_block()
 
     def total(self) -> int:
         """Return the stream's length. Call after all records have been added."""
         if self._parts:
-            self._close()
+            self._close_block()
         return self.size + _LENGTH.size + hashlib.sha256().digest_size
 
-    def _close(self) -> None:
+    def _close_block(self) -> None:
         mark = 1 if self._parts < 1 << 4 else 3 if self._parts < 1 << 16 else 5
         self.size += _LENGTH.size + mark + self._packed
         self._parts = self._payload = self._packed = 0
 
 
-def _mark_bytes(size: int) -> int:
+def _measure_bin_header(size: int) -> int:
     """Return the size of a msgpack bin header: a type byte and a length of one, two or four bytes."""
     return 2 if size < 1 << 8 else 3 if size < 1 << 16 else 5
 
@@ -125,7 +125,7 @@ class Parser:
             magic, version, self.index, self.term = _HEAD.unpack_from(buffer)
             if magic != MAGIC or version != VERSION:
                 raise SnapshotInvalid(f"this is no snapshot of version {VERSION}")
-            self._consume(_HEAD.size)
+            self._consume_bytes(_HEAD.size)
         records: list[tuple[bytes, bytes]] = []
         while len(buffer) >= _LENGTH.size and not self.is_whole:
             size = _LENGTH.unpack_from(buffer)[0]
@@ -137,7 +137,7 @@ class Parser:
             if len(buffer) < _LENGTH.size + size:
                 break
             records += self._records(bytes(buffer[_LENGTH.size : _LENGTH.size + size]))
-            self._consume(_LENGTH.size + size)
+            self._consume_bytes(_LENGTH.size + size)
         if self.is_whole and buffer:
             raise SnapshotInvalid("something follows the end")
         return records
@@ -145,13 +145,13 @@ class Parser:
     def _finish(self) -> None:
         end = _LENGTH.size + self._digest.digest_size
         if len(self._buffer) >= end:
-            self._consume(_LENGTH.size)
+            self._consume_bytes(_LENGTH.size)
             if bytes(self._buffer[: self._digest.digest_size]) != self._digest.digest():
                 raise SnapshotInvalid("the hash is wrong")
             del self._buffer[: self._digest.digest_size]
             self.is_whole = True
 
-    def _consume(self, size: int) -> None:
+    def _consume_bytes(self, size: int) -> None:
         self._digest.update(self._buffer[:size])
         del self._buffer[:size]
 
@@ -180,9 +180,9 @@ class StreamReader:
         self.index, self.term = index, term
         self._moment = moment
         self._window_bytes = window_bytes
-        self._restart()
+        self._restart_stream()
 
-    def _restart(self) -> None:
+    def _restart_stream(self) -> None:
         self._pieces = stream(self._moment.items(), self.index, self.term)
         self._kept = bytearray()
         self._kept_from = 0
@@ -191,7 +191,7 @@ class StreamReader:
     def read(self, offset: int, size: int) -> tuple[bytes, bool]:
         """Return up to `size` bytes at `offset`, and whether they are the last."""
         if offset < self._kept_from:
-            self._restart()
+            self._restart_stream()
         while not self._is_done and self._kept_from + len(self._kept) <= offset + size:
             piece = next(self._pieces, None)
             if piece is None:

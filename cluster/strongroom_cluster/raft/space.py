@@ -115,12 +115,12 @@ def shortage(name: str, own: Space, others: Mapping[str, Room]) -> str:
     Peers do not report their disk size, so the message uses the largest reserve for them.
     """
     if own.room is not Room.PLENTY:
-        return f"{_mebibytes(own.needed_bytes)} MiB must be free on {name}, {own.free_bytes >> 20} MiB are"
+        return f"{_round_up_to_mib(own.needed_bytes)} MiB must be free on {name}, {own.free_bytes >> 20} MiB are"
     short = " and ".join(sorted(other for other, room in others.items() if room is not Room.PLENTY))
-    return f"with {_mebibytes(Space().needed_bytes)} MiB free on {short or 'the other nodes'} they go on"
+    return f"with {_round_up_to_mib(Space().needed_bytes)} MiB free on {short or 'the other nodes'} they go on"
 
 
-def _mebibytes(size: int) -> int:
+def _round_up_to_mib(size: int) -> int:
     """Convert bytes to MiB, rounding up so that freeing the stated amount is enough."""
     return -(-size >> 20)
 

@@ -86,7 +86,7 @@ def require_space(folder: Path, needed_bytes: int = 0) -> None:
 
 
 @contextmanager
-def _refusing() -> Iterator[None]:
+def _translate_store_full() -> Iterator[None]:
     """Translate StoreFull to StageRefused. A quota can allow less than the disk's free space."""
     try:
         yield
@@ -109,14 +109,14 @@ class StageDraft:
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
         """Append records, which must be in key order. Raises StageRefused if the disk fills up."""
         self._look()
-        with _refusing():
+        with _translate_store_full():
             self.store.append(records)
         self._since_look += sum([len(key) + len(record) for key, record in records])
 
     def put(self, changes: Iterable[Change]) -> None:
         """Write a few records in any key order. Raises StageRefused if the disk fills up."""
         self._look()
-        with _refusing():
+        with _translate_store_full():
             self.store.apply(list(changes))
 
     def _look(self) -> None:
@@ -179,14 +179,16 @@ class FileStages:
         """Open a staged state for sending to a peer."""
         shared = self._open.get(stage)
         if shared is None:
-            shared = self._open[stage] = _Shared(self.folder / stage.hex() / _CHECKPOINT, lambda: self._forget(stage))
+            shared = self._open[stage] = _Shared(
+                self.folder / stage.hex() / _CHECKPOINT, lambda: self._on_stage_closed(stage)
+            )
         return StreamReader(shared.moment(), 0, 0, SNAPSHOT_WINDOW_BYTES)
 
     def keep(self, stages: set[bytes]) -> None:
         """Delete all staged states except `stages`."""
         for stage in self._held - stages:
             self._held.discard(stage)
-            self._close(stage)
+            self._close_stage(stage)
             self._executor.submit(shutil.rmtree, self.folder / stage.hex(), ignore_errors=True)
 
     def adopt(self, draft: StageDraft, stage: bytes) -> None:
@@ -201,7 +203,7 @@ class FileStages:
         The cluster's configuration is preserved. Every generation counter is raised above any value seen on this node.
         Raises StoreFull without changing the store if there is no space for the intent.
         """
-        self._close(stage)
+        self._close_stage(stage)
         source = self.folder / stage.hex()
         for part in (_CHECKPOINT, _LIVE):
             complete(source / part, self._backend, index, term)
@@ -214,14 +216,14 @@ class FileStages:
         (self._folder / INTENT).unlink()
         sync_folder(self._folder)
         self._held.discard(stage)
-        self._executor.submit(_clear, self._folder, source, retired, index)
+        self._executor.submit(_delete_replaced_files, self._folder, source, retired, index)
 
-    def _close(self, stage: bytes) -> None:
+    def _close_stage(self, stage: bytes) -> None:
         shared = self._open.get(stage)
         if shared is not None:
             shared.close()
 
-    def _forget(self, stage: bytes) -> None:
+    def _on_stage_closed(self, stage: bytes) -> None:
         self._open.pop(stage, None)
 
 
@@ -237,9 +239,9 @@ class _Shared:
     def moment(self) -> "_SharedMoment":
         """Return a view of the store for one reader."""
         self._readers += 1
-        return _SharedMoment(self._store, self._release)
+        return _SharedMoment(self._store, self._release_reader)
 
-    def _release(self) -> None:
+    def _release_reader(self) -> None:
         self._readers -= 1
         if not self._readers:
             self.close()
@@ -256,10 +258,10 @@ class _SharedMoment:
     def __init__(self, store: LMDBBackend, release: Callable[[], None]) -> None:
         self._moment = store.moment()
         self.items = self._moment.items
-        self._release: Callable[[], None] | None = release
+        self._release_reader: Callable[[], None] | None = release
 
     def close(self) -> None:
-        release, self._release = self._release, None
+        release, self._release_reader = self._release_reader, None
         if release is not None:
             self._moment.close()
             release()
@@ -278,7 +280,7 @@ class StageReceiver:
 
     def write(self, data: bytes, stored: Stored) -> None:
         """Queue the next chunk and call `stored` with the result."""
-        _then(self._executor.submit(self._put, data), stored)
+        _notify_when_done(self._executor.submit(self._put, data), stored)
 
     def finish(self, stored: Stored) -> None:
         """Verify the hash, sync the state and store it under its ID."""
@@ -292,12 +294,12 @@ class StageReceiver:
                     error = failure
             stored(error)
 
-        _then(self._executor.submit(self._end), kept)
+        _notify_when_done(self._executor.submit(self._finish_draft), kept)
 
     def close(self) -> None:
         """Discard the state unless it has been stored under its ID."""
         self._is_closed = True
-        self._executor.submit(self._discard)
+        self._executor.submit(self._discard_draft)
 
     # Run on the background thread
 
@@ -308,18 +310,18 @@ class StageReceiver:
         if records:
             self._draft.append(records)
 
-    def _end(self) -> None:
+    def _finish_draft(self) -> None:
         if not self._parser.is_whole or self._draft is None:
             raise SnapshotInvalid("the snapshot is cut short")
         self._draft.finish()
 
-    def _discard(self) -> None:
+    def _discard_draft(self) -> None:
         if self._draft is not None:
             self._draft.discard()
             self._draft = None
 
 
-def _then(work: Future[None], stored: Stored) -> None:
+def _notify_when_done(work: Future[None], stored: Stored) -> None:
     asyncio.wrap_future(work).add_done_callback(lambda done: stored(done.exception()))
 
 
@@ -332,7 +334,7 @@ def complete(folder: Path, before: Backend, index: int, term: int) -> None:
         if store.get(APPLIED_KEY) != applied:
             changes: list[Change] = [(APPLIED_KEY, applied), (MEMBERS_KEY, before.get(MEMBERS_KEY))]
             names = {GENERATION_PREFIX + name for name in GENERATION_CLASSES.values()}
-            for key in sorted(names | _generations(before) | _generations(store)):
+            for key in sorted(names | _list_generation_keys(before) | _list_generation_keys(store)):
                 records = (before.get(key), store.get(key))
                 counts = [0 if record is None else INDEX.unpack(record)[0] for record in records]
                 changes.append((key, INDEX.pack(max(counts) + 1)))
@@ -342,7 +344,7 @@ def complete(folder: Path, before: Backend, index: int, term: int) -> None:
     (folder / "lock.mdb").unlink(missing_ok=True)
 
 
-def _generations(backend: Backend) -> set[bytes]:
+def _list_generation_keys(backend: Backend) -> set[bytes]:
     seek, found = backend.seeker(), set()
     key = seek(GENERATION_PREFIX)
     while key is not None and key.startswith(GENERATION_PREFIX):
@@ -351,7 +353,7 @@ def _generations(backend: Backend) -> set[bytes]:
     return found
 
 
-def _clear(folder: Path, source: Path, retired: Path, index: int) -> None:
+def _delete_replaced_files(folder: Path, source: Path, retired: Path, index: int) -> None:
     """Delete the leftovers of a restore: the staging directory, the previous store and its checkpoints."""
     retired.unlink(missing_ok=True)
     shutil.rmtree(source, ignore_errors=True)

@@ -99,7 +99,7 @@ class RaftStore:
         self.settings = settings
         self.backend = files.backend
         self.log = log
-        self.group = GroupCommit(log, shortage=self._shortage)
+        self.group = GroupCommit(log, shortage=self._describe_shortage)
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= log.members.format)
         self.peering = Peering(settings.host, settings.port, transport, answer, lambda node: node in log.members)
         self.stages = copies.stages
@@ -109,13 +109,13 @@ class RaftStore:
         self._copies = copies
         self._known: list[bytes | None] = []  # the `_NEEDED_FIRST` records at the last `save_known`
         self._is_closed = False
-        self._members = log.members
+        self._decode_stored_members = log.members
         log.after_apply(self._after_apply)
-        log.watch_leader(self._follow)
+        log.watch_leader(self._on_leader_change)
         log.when_full(self.group.refuse_waiting)
-        copies.machine.on_replaced.append(self._replaced)
+        copies.machine.on_replaced.append(self._on_store_replaced)
 
-    def _shortage(self) -> str:
+    def _describe_shortage(self) -> str:
         core = self.log.core
         return shortage(core.name, core.space, {name: peer.room for name, peer in core.configuration.progress.items()})
 
@@ -200,7 +200,7 @@ class RaftStore:
         """Start or stop ignoring the other nodes, for a drill."""
         self.peering.set_silent(is_silent=is_silent)
 
-    def _follow(self, leader: str | None) -> None:
+    def _on_leader_change(self, leader: str | None) -> None:
         if leader is not None:
             is_own = leader == self.settings.node_id
             self.peering.follow("" if is_own else leader, self.log.members.addresses.get(leader, ""))
@@ -210,15 +210,15 @@ class RaftStore:
         machine = self._copies.machine
         return self._files.backend.moment(), machine.applied_index, machine.applied_term
 
-    def _replaced(self) -> None:
+    def _on_store_replaced(self) -> None:
         """Notify listeners that the store was replaced. They must seal the barrier if its keys no longer work."""
         self.group.renounce()
         for listener in self.on_replaced:
             listener()
 
     def _after_apply(self, index: int) -> None:
-        if self.log.members is not self._members:
-            self._members = self.log.members
+        if self.log.members is not self._decode_stored_members:
+            self._decode_stored_members = self.log.members
             # A removed node may still be waiting for the response to its removal request.
             asyncio.get_running_loop().call_later(_FAREWELL_SECONDS, self.peering.keep_members)
         needed = [self.backend.get(key) for key in _NEEDED_FIRST]
@@ -247,7 +247,7 @@ def open_raft_store(
     the file and the remedy.
     """
     try:
-        return _open(path, settings, on_failure, clock, answer)
+        return _open_store(path, settings, on_failure, clock, answer)
     except (JournalDamaged, LogDiverged, MembersInvalid, RescueRefused) as error:
         raise StoreDamaged(str(error)) from error
     except (JournalFull, OSError) as error:
@@ -256,7 +256,7 @@ def open_raft_store(
         raise
 
 
-def _open(path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Clock, answer: Handler) -> RaftStore:
+def _open_store(path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Clock, answer: Handler) -> RaftStore:
     folder = Folder(path)
     stats = Stats()
     transport = MtlsTransport(settings.node_id, settings.timings, stats.traffic)
@@ -278,7 +278,7 @@ def _open(path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Cloc
         undo.callback(mark.close)
         if journal.last_index < machine.applied_index and mark.load()[0] > NOWHERE:
             journal.begin_behind(backend, machine.applied_index)
-        _apply_known(raft_machine, journal, load_known(path))
+        _replay_committed(raft_machine, journal, load_known(path))
         consensus = RaftJournal(
             journal,
             FileBallot(path / BALLOT_FILE),
@@ -286,11 +286,13 @@ def _open(path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Cloc
             mark=mark,
             trailing_entries=settings.trailing_entries,
         )
-        stored = _members(machine.backend.get(MEMBERS_KEY))
-        known = stored if consensus.newest_members is None else _members(consensus.newest_members[1])
+        stored = _decode_stored_members(machine.backend.get(MEMBERS_KEY))
+        known = stored if consensus.newest_members is None else _decode_stored_members(consensus.newest_members[1])
         begin_rescue(path, settings.node_id, known, consensus.last_index, clock())
         rescue = load_rescue(path, stored)
-        _see_to_end(consensus, is_alone=set(known.voters) == {settings.node_id}, is_rescued=rescue is not None)
+        _handle_missing_entries(
+            consensus, is_alone=set(known.voters) == {settings.node_id}, is_rescued=rescue is not None
+        )
         reserve = fitting_reserve(disk_usage(path).total) if settings.reserve_bytes is None else settings.reserve_bytes
         place = Place(
             name=settings.node_id,
@@ -315,11 +317,11 @@ def _open(path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Cloc
     return RaftStore(settings, files, Copies(raft_machine, snapshots, stages), log, transport, clock, answer)
 
 
-def _members(stored: bytes | None) -> Members:
+def _decode_stored_members(stored: bytes | None) -> Members:
     return Members() if stored is None else decode_members(stored)
 
 
-def _see_to_end(journal: RaftJournal, *, is_alone: bool, is_rescued: bool) -> None:
+def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_rescued: bool) -> None:
     """Handle a log that lacks acknowledged entries. Raises LogDiverged if no other node can supply them."""
     acknowledged, end = journal.acknowledged, journal.end
     if not acknowledged.is_missing:
@@ -371,7 +373,7 @@ def _require_cluster(path: Path, machine: StateMachine) -> None:
         )
 
 
-def _apply_known(machine: RaftMachine, journal: RaftFileJournal, known: int) -> None:
+def _replay_committed(machine: RaftMachine, journal: RaftFileJournal, known: int) -> None:
     """Replay the entries that this node knew to be committed and that its store has lost."""
     if known <= machine.applied_index:
         return

@@ -66,14 +66,14 @@ def require_names(
         )
 
 
-def _refuse(*_arguments: object, **_keywords: object) -> NoReturn:
+def _reject_pickle(*_arguments: object, **_keywords: object) -> NoReturn:
     raise PickleRefused("pickle is disabled")
 
 
 class _NoPickle:
     """A replacement for pysyncobj's pickle module. The parts of pysyncobj in use do not need pickle."""
 
-    loads = load = dumps = dump = staticmethod(_refuse)
+    loads = load = dumps = dump = staticmethod(_reject_pickle)
 
 
 class _NullPoller:
@@ -95,7 +95,7 @@ def disarm() -> None:
         if name == "pysyncobj" or name.startswith("pysyncobj."):
             for function in names:
                 if callable(getattr(module, function, None)):
-                    setattr(module, function, _refuse)
+                    setattr(module, function, _reject_pickle)
             if getattr(module, "pickle", None) is not None and name != "pysyncobj.syncobj":
                 setattr(module, "pickle", _NoPickle)  # noqa: B010  -- modules have no such attribute for the type checker
     pickling.pickle = _NoPickle
@@ -141,7 +141,7 @@ class Adapter:
     setOnUtilityMessageCallback = addNode = dropNode = destroy = _ignore  # noqa: N815
 
 
-def _stored_as(name: str) -> property:
+def _alias_attribute(name: str) -> property:
     """Create a property that maps a private pysyncobj name to one of our attributes.
 
     Our name is the plain attribute because requests read it, and in Python 3.11 a property written in Python costs a
@@ -162,12 +162,12 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
     election_deadline: float  # when the election timeout elapses
     is_successor: bool  # whether the leader has sent this node TimeoutNow
 
-    _SyncObj__raftCurrentTerm = _stored_as("term")
-    _SyncObj__raftCommitIndex = _stored_as("commit_index")
-    _SyncObj__raftLastApplied = _stored_as("applied_index")
-    _SyncObj__noopIDx = _stored_as("opening_index")
-    _SyncObj__raftElectionDeadline = _stored_as("election_deadline")
-    _SyncObj__transferInProgress = _stored_as("is_successor")
+    _SyncObj__raftCurrentTerm = _alias_attribute("term")
+    _SyncObj__raftCommitIndex = _alias_attribute("commit_index")
+    _SyncObj__raftLastApplied = _alias_attribute("applied_index")
+    _SyncObj__noopIDx = _alias_attribute("opening_index")
+    _SyncObj__raftElectionDeadline = _alias_attribute("election_deadline")
+    _SyncObj__transferInProgress = _alias_attribute("is_successor")
 
     def __init__(self, place: Place, duties: Duties) -> None:
         self._duties = duties

@@ -217,7 +217,7 @@ class MtlsTransport:
         if peer == self.name or self._receiver is None:
             link.end()
             return
-        if self._is_stranger(peer):
+        if self._is_non_member(peer):
             self.refusals.refuse("no member of this cluster", peer)
             link.finish(NotMember())
             return
@@ -236,7 +236,7 @@ class MtlsTransport:
     def opened(self, link: "_Link") -> bool:
         """Return whether to accept a link after its handshake. Reject non-members and a peer's excess connections."""
         self._open.add(link)
-        if self._is_stranger(link.peer):
+        if self._is_non_member(link.peer):
             self.refusals.refuse("no member of this cluster", link.peer)
             link.send(GREETING)
             link.finish(NotMember())
@@ -247,7 +247,7 @@ class MtlsTransport:
             return True
         return False
 
-    def _is_stranger(self, peer: str) -> bool:
+    def _is_non_member(self, peer: str) -> bool:
         """Return whether a peer is certainly not a member. Without a leader, the local configuration may be stale."""
         if not self._addresses or peer in self._addresses or self._receiver is None:
             return False
@@ -256,7 +256,7 @@ class MtlsTransport:
     def dismiss_strangers(self) -> None:
         """Send `NotMember` to non-members and close their connections. Call when there is a leader again."""
         for peer, link in list(self._links.items()):
-            if not link.is_ended and self._is_stranger(peer):
+            if not link.is_ended and self._is_non_member(peer):
                 self.refusals.refuse("no member of this cluster", peer)
                 link.finish(NotMember())
 
@@ -300,7 +300,7 @@ class _Link(asyncio.Protocol):
             self._owner.refusals.refuse(str(error), str(transport.get_extra_info("peername")))
             self.end()
             return
-        _tune(self._transport)
+        _set_socket_options(self._transport)
         self._transport.set_write_buffer_limits(high=_UNSENT_BYTES_MAX)
         if not self._owner.opened(self):
             return
@@ -393,7 +393,7 @@ class _Link(asyncio.Protocol):
         self._owner.down(self)
 
 
-def _tune(transport: asyncio.Transport) -> None:
+def _set_socket_options(transport: asyncio.Transport) -> None:
     """Disable Nagle's algorithm, and detect a dead peer in seconds instead of 15 minutes."""
     handle = transport.get_extra_info("socket")
     if handle is not None:

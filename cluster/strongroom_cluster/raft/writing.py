@@ -32,7 +32,7 @@ class JournalWriter:
         self._synced_at = began
         if not self._place.pace.is_slow and began - before < PAUSE_SECONDS:
             try:
-                self._note(_timed(self._place.journal, work))
+                self._record_sync_duration(_write_timed(self._place.journal, work))
             except Exception as error:  # noqa: BLE001  -- the state of the disk is now unknown
                 self._core.fail(error)
             else:
@@ -41,19 +41,19 @@ class JournalWriter:
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
         loop = asyncio.get_running_loop()
-        self._syncing = loop.run_in_executor(self._executor, _timed, self._place.journal, work)
-        self._syncing.add_done_callback(self._synced)
+        self._syncing = loop.run_in_executor(self._executor, _write_timed, self._place.journal, work)
+        self._syncing.add_done_callback(self._on_sync_done)
 
-    def _synced(self, syncing: asyncio.Future[float]) -> None:
+    def _on_sync_done(self, syncing: asyncio.Future[float]) -> None:
         self._syncing = None
         error = syncing.exception()
         if error is not None:
             self._core.fail(error)
         else:
-            self._note(syncing.result())
+            self._record_sync_duration(syncing.result())
             self._core.synced()
 
-    def _note(self, seconds: float) -> None:
+    def _record_sync_duration(self, seconds: float) -> None:
         self._place.pace.note(seconds)
         self._place.stats.sync_seconds.observe(seconds)
         if seconds > SLOW_SYNC_SECONDS:
@@ -72,7 +72,7 @@ class JournalWriter:
             self._executor = None
 
 
-def _timed(journal: RaftJournal, work: Write) -> float:
+def _write_timed(journal: RaftJournal, work: Write) -> float:
     """Perform a journal write and return its duration in seconds."""
     began = time.perf_counter()
     journal.write(work)
