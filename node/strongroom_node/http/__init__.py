@@ -1,1 +1,1 @@
-"""The HTTP edge: listeners, the wire, JSON in and out, status codes."""
+"""The HTTP edge: listeners, the wire protocol, JSON decoding and encoding, and status codes."""

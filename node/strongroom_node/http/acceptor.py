@@ -1,7 +1,7 @@
-"""Accepts connections that begin with a PROXY header, and passes some to other processes of the node.
+"""Accept connections, read their PROXY header, and dispatch some of them to the node's other processes.
 
-The header is peeked at and then read to its last byte and not further, so that a TLS handshake that came in the same
-packet is still in the socket for whoever comes next.
+The header is peeked at and then read exactly to its end, so a TLS handshake that arrived in the same packet stays in
+the socket for the next reader.
 """
 
 import asyncio
@@ -22,46 +22,49 @@ _PEEK_BYTES: Final = 4200
 _ACCEPTED_PER_TURN: Final = 64
 _PAUSE_SECONDS: Final = 0.1
 ARRIVING_SHARE: Final = 8
-"""One in so many of a listener's connections may be on its way. A client that says nothing is that for ten seconds, and
-without a bound some would take all descriptors of the node, which ends when its journal gets none."""
+"""At most one in this many of a listener's connections may be pending (awaiting a PROXY header or TLS handshake).
+
+A silent client stays pending for ten seconds. Without a limit, such clients could use up the node's file descriptors,
+and the node stops if its journal cannot open a file.
+"""
 
 _ARRIVING_MIN: Final = 2 * _ACCEPTED_PER_TURN
-"""So who is given up has had its turn."""
+"""Two accept batches, so that a pending connection has had a chance to run before it is evicted."""
 _log = structlog.get_logger("http")
 
 Peer = tuple[str, int]
-"""Address and port of a client, empty and 0 for a Unix socket."""
+"""A client's address and port; empty and 0 for a Unix socket."""
 
 Deal = Callable[[socket.socket, Peer], bool]
-"""Offers a connection to another process, which owns it if the answer is true."""
+"""Offers a connection to another process, which owns it if the call returns True."""
 
 
 class Acceptor:
-    """The accept loop of a listener, and what is on its way from there to a `Connection`."""
+    """A listener's accept loop, and the pending connections that are not yet a `Connection`."""
 
     def __init__(self, listener: "Listener", bound: Sequence[socket.socket], deal: Deal | None = None) -> None:
-        """`bound` are listening and non-blocking; without any, connections come by `welcome` only."""
+        """Accept on the listening, non-blocking sockets in `bound`. Without any, connections come from `welcome`."""
         self._listener = listener
         self._sockets = bound
         self._deal = deal
         self._tasks: dict[asyncio.Task[None], None] = {}
-        """In the order in which they came."""
+        """Pending connections, in order of arrival."""
         for one in bound:
             self._watch(one)
 
     @property
     def port(self) -> int:
-        """The bound port."""
+        """Return the bound port."""
         port: int = self._sockets[0].getsockname()[1]
         return port
 
     @property
     def is_busy(self) -> bool:
-        """True while connections are on their way."""
+        """Return whether any connection is pending."""
         return bool(self._tasks)
 
     def close(self) -> None:
-        """Accept those who wait, whose requests may have been sent already, and then nobody. Idempotent."""
+        """Accept the backlog, whose clients may already have sent requests, then close the sockets. Idempotent."""
         for bound in self._sockets:
             if bound.fileno() >= 0:
                 self._listener.loop.remove_reader(bound.fileno())
@@ -69,7 +72,7 @@ class Acceptor:
                 bound.close()
 
     def give_up(self) -> None:
-        """End what is on its way still: headers that have not come, and handshakes."""
+        """Cancel the connections that still await a PROXY header or a TLS handshake."""
         for task in self._tasks:
             task.cancel()
 
@@ -78,13 +81,13 @@ class Acceptor:
             self._listener.loop.add_reader(bound.fileno(), self._accept, bound)
 
     def _accept(self, bound: socket.socket) -> None:
-        """Take those who wait, or as many as leaves others their turn."""
+        """Accept queued connections, in a limited batch so that other work is not starved."""
         for _ in range(_ACCEPTED_PER_TURN):
             try:
                 client, address = bound.accept()
             except (BlockingIOError, ConnectionAbortedError):
                 return
-            except OSError as error:  # no descriptor is left: some must be let go first
+            except OSError as error:  # out of file descriptors: wait until some are released
                 _log.warning("accept failed", error=error.strerror)
                 self._listener.loop.remove_reader(bound.fileno())
                 self._listener.loop.call_later(_PAUSE_SECONDS, self._watch, bound)
@@ -102,7 +105,7 @@ class Acceptor:
             self._begin(client, peer, self._serve_proxied(client, peer, trusted=trusted))
 
     def welcome(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
-        """Serve a connection that another process has accepted; one from inside the node has no TLS."""
+        """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
         self._begin(client, peer, self._serve(client, peer, is_inside=is_inside))
 
     def _is_dealt(self, client: socket.socket, peer: Peer) -> bool:
@@ -111,7 +114,7 @@ class Acceptor:
     def _begin(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
         most = max(self._listener.settings.connections_max // ARRIVING_SHARE, _ARRIVING_MIN)
         if len(self._tasks) >= most and self._listener.waits_for_clients:
-            silent = next(iter(self._tasks))  # longer than all others
+            silent = next(iter(self._tasks))  # the oldest pending connection
             del self._tasks[silent]
             silent.cancel()
         task = self._listener.loop.create_task(self._guarded(client, peer, work))
@@ -126,7 +129,7 @@ class Acceptor:
         try:
             await work
         except (OSError, TimeoutError, ProxyHeaderInvalid) as error:
-            # Whoever only looks whether the port is open breaks off a handshake: that is nobody's news.
+            # Port checks abort the handshake, so log those errors only at debug level.
             say = _log.debug if isinstance(error, ssl.SSLError | ConnectionError) else _log.info
             say("connection refused", reason=type(error).__name__, remote_address=peer[0])
             client.close()
@@ -156,10 +159,10 @@ class Acceptor:
         )
 
     async def _read(self, client: socket.socket) -> tuple[str, int] | None:
-        """The source that the header names, None without a header or for a proxy's own connection.
+        """Return the source address in the PROXY header, or None without a header or for a proxy's own connection.
 
-        The kernel is told to wake us only for more bytes than were seen (SO_RCVLOWAT): a header that comes in pieces
-        costs one look a piece, and a client that sends half of one costs nothing.
+        SO_RCVLOWAT makes the kernel wake us only for new bytes. A fragmented header costs one peek per fragment, and a
+        client that stops halfway costs nothing.
         """
         loop = self._listener.loop
         seen = 0

@@ -1,4 +1,4 @@
-"""Answers, and their bytes on the wire."""
+"""HTTP responses and their serialization."""
 
 from collections.abc import Callable, Mapping
 from email.utils import formatdate
@@ -19,7 +19,7 @@ _ENCODER: Final = msgspec.json.Encoder()
 
 
 def of_response(request_id: str, response: Response | None) -> Answer:
-    """The answer to a request that the core answered, unless it is a stream. Raises Internal for one."""
+    """Convert the core's response to an HTTP response. Raises Internal for a streaming response."""
     if response is None:
         return Answer(204)
     if response.stream is not None:
@@ -35,12 +35,12 @@ def of_response(request_id: str, response: Response | None) -> Answer:
 
 
 def of_json(value: object, status: int = 200) -> Answer:
-    """A JSON value without an envelope."""
+    """Build a response from a JSON value, without Vault's envelope."""
     return Answer(status, _ENCODER.encode(value))
 
 
 def of_errors(status: int, messages: tuple[str, ...], headers: Mapping[str, str] | None = None) -> Answer:
-    """The answer that refuses."""
+    """Build an error response."""
     return Answer(status, error_body(messages), headers=headers or None)
 
 
@@ -56,18 +56,18 @@ def _start(status: int, content_type: str, lines: str, closes: bool) -> bytes:
 
 
 class DateLine:
-    """The `Date` line of answers (RFC 9110, section 6.6.1), made anew when a second has passed."""
+    """The `Date` header line (RFC 9110, section 6.6.1), cached for the current second."""
 
     __slots__ = ("_line", "_now", "_second")
 
     def __init__(self, now: Callable[[], float]) -> None:
-        """`now` gives Unix seconds."""
+        """Read the time from `now`, which returns Unix seconds."""
         self._now = now
         self._second = -1
         self._line = b""
 
     def __call__(self) -> bytes:
-        """The line of this second."""
+        """Return the header line for the current second."""
         second = int(self._now())
         if second != self._second:
             self._second, self._line = second, f"Date: {formatdate(second, usegmt=True)}\r\n".encode()
@@ -75,7 +75,7 @@ class DateLine:
 
 
 def wire_start(answer: Answer, fixed: Fixed, date: bytes, *, closes: bool) -> bytes:
-    """The head of an answer up to where it says how its body is framed."""
+    """Serialize the status line and headers, up to but excluding the header that frames the body."""
     start = _start(answer.status, answer.content_type, fixed.lines, closes) + date
     headers = answer.headers
     if headers:
@@ -87,7 +87,7 @@ def wire_start(answer: Answer, fixed: Fixed, date: bytes, *, closes: bool) -> by
 def wire(
     answer: Answer, fixed: Fixed = ALWAYS, date: bytes = b"", *, closes: bool = False, is_head: bool = False
 ) -> bytes:
-    """The bytes of an answer. `date` is a whole line. Headers that cannot stand in one are left out."""
+    """Serialize a response. `date` is a complete header line. Invalid headers are omitted."""
     start = wire_start(answer, fixed, date, closes=closes)
     body = answer.body
     if answer.status in _BODILESS:

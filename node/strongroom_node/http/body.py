@@ -1,4 +1,4 @@
-"""Bodies as they arrive: of a declared length, or in chunks. Bounded, linear, no I/O."""
+"""Incremental parsers for request bodies with a declared length or chunked encoding. Bounded, linear, no I/O."""
 
 import re
 from typing import Final
@@ -11,14 +11,16 @@ _CHUNK_LINE_BYTES_MAX: Final = 256
 _TRAILER_BYTES_MAX: Final = 8192
 CHUNKS_FREE: Final = 16_384
 CHUNK_BYTES_MEAN_MIN: Final = 64
-"""Beyond the free ones, chunks must hold this much on average. A chunk costs 1 us whatever it holds. 32 MiB in chunks
-of one byte would take half a minute, without any token; with this limit it is half a second, as for JSON.
+"""Minimum average chunk size beyond the first `CHUNKS_FREE` chunks.
+
+A chunk costs 1 us regardless of its size, so an unauthenticated 32 MiB body in one-byte chunks would take half a
+minute. With this limit it takes half a second, about as long as JSON.
 """
 TOO_LARGE: Final = "http: request body too large"
 
 
 class SizedBody:
-    """A body of a known length."""
+    """A body with a declared length."""
 
     __slots__ = ("_data", "_missing")
 
@@ -28,11 +30,11 @@ class SizedBody:
 
     @property
     def size(self) -> int:
-        """Bytes that have arrived and were not released."""
+        """Return the number of bytes received and not yet released."""
         return len(self._data)
 
     def feed(self, data: bytes, at: int) -> int | None:
-        """Take the body's part of `data` from `at` on. Where the body ends, None if more is needed."""
+        """Consume body bytes from `data` at offset `at`. Return the body's end offset, or None if it is incomplete."""
         end = at + self._missing
         taken = data[at:end]
         self._data += taken
@@ -40,20 +42,20 @@ class SizedBody:
         return None if self._missing else end
 
     def take(self) -> bytes:
-        """The whole body, once it is complete."""
+        """Return the entire body once it is complete."""
         return bytes(self._data)
 
     def release(self) -> bytes:
-        """The bytes that arrived since the last call. They are not kept here."""
+        """Remove and return the bytes received since the last call."""
         data, self._data = bytes(self._data), bytearray()
         return data
 
 
 class ChunkedBody:
-    """A body in chunks (RFC 9112, section 7.1). Extensions and trailers are ignored.
+    """A chunked body (RFC 9112, section 7.1). Extensions and trailers are ignored.
 
-    Raises WireError 400 on anything the grammar does not hold and on too many small chunks, 413 beyond `bytes_max`
-    (0 or less: no bound).
+    Raises WireError 400 for malformed input or too many small chunks, and 413 above `bytes_max` (0 or less means no
+    limit).
     """
 
     __slots__ = ("_bytes_max", "_chunk_missing", "_chunks", "_data", "_rest", "_size", "_state", "_trailer_bytes")
@@ -70,11 +72,11 @@ class ChunkedBody:
 
     @property
     def size(self) -> int:
-        """Bytes that have arrived and were not released."""
+        """Return the number of bytes received and not yet released."""
         return len(self._data)
 
     def feed(self, data: bytes, at: int) -> int | None:
-        """Take the body's part of `data` from `at` on. Where the body ends, None if more is needed."""
+        """Consume body bytes from `data` at offset `at`. Return the body's end offset, or None if it is incomplete."""
         before = len(self._rest) - at
         if self._rest:
             data, at, self._rest = self._rest + data[at:], 0, b""
@@ -99,23 +101,23 @@ class ChunkedBody:
                 return at - before
 
     def take(self) -> bytes:
-        """The whole body, once it is complete."""
+        """Return the entire body once it is complete."""
         return bytes(self._data)
 
     def release(self) -> bytes:
-        """The bytes that arrived since the last call. They are not kept here."""
+        """Remove and return the bytes received since the last call."""
         data, self._data = bytes(self._data), bytearray()
         return data
 
     def _wait(self, tail: bytes) -> None:
-        """Keep the beginning of a line until the rest of it comes."""
+        """Buffer an incomplete line until the rest arrives."""
         bound = _TRAILER_BYTES_MAX if self._state == "trailer" else _CHUNK_LINE_BYTES_MAX
         if len(tail) > bound or b"\n" in tail or (self._state == "data end" and tail not in {b"", b"\r"}):
             raise WireError(400, "malformed chunk")
         self._rest = tail
 
     def _line(self, line: bytes) -> bool:
-        """Take one line. True if it ends the body."""
+        """Parse one line and return whether it ends the body."""
         if self._state == "data end":
             if line:
                 raise WireError(400, "malformed chunk")

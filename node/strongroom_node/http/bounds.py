@@ -1,7 +1,7 @@
-"""Checks the limits of a JSON body before it is decoded.
+"""Check a JSON body against its limits before decoding it.
 
-Each step is one call for many bytes: a loop over the marks of a body would take a hundred times as long. What may take
-longer than a few milliseconds is done in pieces, with pauses in which the event loop goes on.
+Each step is one call over many bytes; a Python loop over the body's delimiters would take a hundred times as long. Work
+that could exceed a few milliseconds is done in chunks and yields to the event loop in between.
 """
 
 from collections.abc import Iterator
@@ -12,21 +12,25 @@ from strongroom_node.http.settings import JSONLimits
 from strongroom_node.sdk.marks import count
 
 ESCAPES_MAX: Final = 2_000_000
-"""Of one body. Taking them out is one call, which nothing interrupts and which needs up to 25 ns for each. A value of 8
-MiB, the largest that can be stored, has fewer even where each letter is written as `\\u4e2d`.
+"""Limit on the escapes in one body. Decoding them is one uninterruptible call that takes up to 25 ns for each.
+
+The largest value that can be stored, 8 MiB, has fewer even if every character is written as `\\u4e2d`.
 """
 STRANGER_BYTES_MAX: Final = 512 << 10
 STRANGER_MARKS_MAX: Final = 25_000
-"""Strings and commas of a body that needs no token. Together with its length that bounds the time for which it holds
-the event loop to a few milliseconds. The largest that are known, signed requests of logins, have some 50.
+"""Limit on the strings and commas in an unauthenticated body.
+
+Together with the size limit, it ensures that the body blocks the event loop for a few milliseconds at most. The largest
+known bodies, signed login requests, have about 50.
 """
 STRANGER_FEW_MARKS: Final = 12_000
 STRANGER_BYTES_MAX_OF_MANY: Final = 256 << 10
-"""Of a body with more than few. Numbers of more than 19 digits take 0.3 us each, ten times as long as others."""
+"""Size limit above `STRANGER_FEW_MARKS` entries. A number of over 19 digits takes 0.3 us, ten times the usual."""
 STRANGER_CONTAINERS_MAX: Final = 300
 LONG_NUMBERS_MAX: Final = 1000
-"""Of more than some 300 digits, as the moduli of RSA keys have. Python reads one in the square of its length, up to 0.1
-ms. A body that needs no token has none.
+"""Limit on numbers with more than about 300 digits, such as RSA moduli.
+
+Python parses one in quadratic time, up to 0.1 ms. An unauthenticated body may not contain any.
 """
 
 _COUNTED_BYTES: Final = 2 << 20
@@ -34,20 +38,20 @@ _PARTED_BYTES: Final = 64 << 10
 _DIGITS: Final = bytes(ord("0") if byte in b"0123456789" else 0 for byte in range(256))
 _LONG: Final = b"0" * 320
 _STRIDE: Final = 31
-"""A prime: with 32, base64 of a text that repeats itself looks like digits where it has one at the right place."""
+"""A prime. With a stride of 32, the base64 of repetitive text can have a digit at every sampled position."""
 _LONG_SAMPLED: Final = b"0" * (len(_LONG) // _STRIDE)
 _NO_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _STEPS: Final = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
 
 class TooMuch(Exception):
-    """A body has too much of something, which the text names."""
+    """A body exceeds a limit, which the message names."""
 
 
 def look_at(body: bytes, limits: JSONLimits) -> Iterator[None]:
-    """Raise TooMuch unless a body is within its bounds; what is no JSON may pass. Pause wherever this yields.
+    """Raise TooMuch if a body exceeds its limits. Invalid JSON may pass. Yields where the caller should pause.
 
-    Strings are looked into only where a plain count is too high.
+    Strings are parsed only if a plain count exceeds a limit.
     """
     opened = quotes = commas = escapes = long = 0
     for piece in _pieces(body, _COUNTED_BYTES):
@@ -71,7 +75,7 @@ def look_at(body: bytes, limits: JSONLimits) -> Iterator[None]:
 
 
 def _look_into(body: bytes, limits: JSONLimits) -> Iterator[None]:
-    """The same, without what stands in strings."""
+    """Check the limits precisely, ignoring characters inside strings."""
     quotes = opened = commas = depth = long = 0
     is_escaped = is_inside = False
     for whole in _pieces(body, _PARTED_BYTES):
@@ -99,7 +103,7 @@ def _look_into(body: bytes, limits: JSONLimits) -> Iterator[None]:
 
 
 def require_small(body: bytes) -> None:
-    """Raise TooMuch unless a body that needs no token is small. Marks within strings are marks too."""
+    """Raise TooMuch unless an unauthenticated body is small. Delimiters inside strings count too."""
     most = STRANGER_CONTAINERS_MAX + 1
     if count(body, b"[", most) + count(body, b"{", most) >= most:
         raise TooMuch(f"more than {STRANGER_CONTAINERS_MAX} objects and lists where no token is needed")
@@ -114,7 +118,7 @@ def require_small(body: bytes) -> None:
 
 
 def _long_numbers(text: bytes) -> int:
-    """The number of runs of 320 digits. A look at each 31st byte is enough where there is none."""
+    """Count the runs of 320 digits. Sampling every 31st byte is enough to rule them out."""
     if _LONG_SAMPLED not in text[::_STRIDE].translate(_DIGITS):
         return 0
     return text.translate(_DIGITS).count(_LONG)

@@ -1,7 +1,8 @@
-"""Client certificates, as in Vault: the listener asks for one and accepts any; auth methods decide whether to trust it.
+"""Client certificates, as in Vault: the listener requests and accepts any, and auth methods decide what to trust.
 
-`ssl` ends the handshake of a client whose certificate it cannot verify, though OpenSSL would leave that to its caller.
-So a few calls go past `ssl`, to the OpenSSL that it uses. TLS still proves that the client has the certificate's key.
+`ssl` aborts the handshake if it cannot verify a client's certificate, although OpenSSL lets the caller decide. A few
+calls therefore bypass `ssl` and go directly to its OpenSSL. TLS still proves that the client holds the certificate's
+private key.
 """
 
 import _ssl
@@ -16,11 +17,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from strongroom_node.sdk.keys import load_subject_key
 
 CHAIN_BYTES_MAX: Final = 32 << 10
-"""Of all certificates that a client sends. OpenSSL would take 100 KiB, and keep them while the connection lives."""
+"""Limit on a client's certificate chain. OpenSSL would accept 100 KiB and retain it for the connection's lifetime."""
 
 RSA_BITS_MAX: Final = 8192
 RSA_EXPONENT_MAX: Final = (1 << 31) - 1
-"""As in Go. A key may be made so that its signatures take 20 ms to check, in a handshake that anybody can begin."""
+"""The same limits as Go's. A crafted key can make signature verification take 20 ms in an unauthenticated handshake."""
 
 _SET_SESSION_CACHE_MODE: Final = 44  # SSL_CTRL_SET_SESS_CACHE_MODE of openssl/ssl.h
 _SET_CERTIFICATES_BYTES_MAX: Final = 51  # SSL_CTRL_SET_MAX_CERT_LIST
@@ -29,7 +30,7 @@ _Verify: Final = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p
 
 
 def _open_library() -> ctypes.CDLL | None:
-    """The OpenSSL that `ssl` uses; None where it cannot be reached, as in an interpreter that it is a part of."""
+    """Return the OpenSSL library that `ssl` uses, or None if it is inaccessible, as in a statically linked Python."""
     file = getattr(_ssl, "__file__", None)
     if file is None or sys.implementation.name != "cpython":
         return None
@@ -49,7 +50,7 @@ _library: Final = _open_library()
 
 
 def _judge(verification: int | None, _argument: int | None) -> int:
-    """Called in place of a verification; 1 lets the handshake go on."""
+    """Replace OpenSSL's certificate verification. Returning 1 continues the handshake."""
     if _library is None:
         return 0
     certificate = _library.X509_STORE_CTX_get0_cert(verification)
@@ -59,14 +60,14 @@ def _judge(verification: int | None, _argument: int | None) -> int:
 
 
 _judging: Final = _Verify(_judge)
-"""OpenSSL holds its address, so it is never freed."""
+"""OpenSSL holds this callback's address, so it must never be freed."""
 
 
 def has_usual_key(der: bytes) -> bool:
-    """True if signatures by the key of a certificate can be checked without much work."""
+    """Return whether signatures by the certificate's key are cheap to verify."""
     try:
         key = load_subject_key(x509.load_der_x509_certificate(der))
-    except Exception:  # noqa: BLE001  -- raised into OpenSSL, it would be answered with whatever stands on the stack
+    except Exception:  # noqa: BLE001  -- an exception would hand OpenSSL an undefined return value
         return False
     if isinstance(key, rsa.RSAPublicKey):
         return key.key_size <= RSA_BITS_MAX and key.public_numbers().e <= RSA_EXPONENT_MAX
@@ -76,14 +77,14 @@ def has_usual_key(der: bytes) -> bool:
 
 
 def ask_any(context: ssl.SSLContext) -> bool:
-    """Ask every client for a certificate, and take one with any usual key, or none. False if this Python cannot.
+    """Request an optional client certificate and accept any with a common key. Return False if this Python cannot.
 
-    No session is resumed, as a resumed one knows the client's certificate but not the authorities it sent along. Little
-    is lost: with an EC key a handshake takes 0.5 ms without tickets, 0.7 ms with them and 0.6 ms resumed.
+    Session resumption is disabled, because a resumed session retains the client's certificate but not its CA chain. The
+    cost is small: with an EC key, a handshake takes 0.5 ms without tickets, 0.7 ms with them and 0.6 ms when resumed.
     """
     if _library is None:
         return False
-    # CPython's object begins with OpenSSL's (PySSLContext in Modules/_ssl.c, ever since there are contexts).
+    # The first field of CPython's object is the OpenSSL context (PySSLContext in Modules/_ssl.c, in every version).
     pointer = ctypes.c_void_p.from_address(id(context) + object.__basicsize__)
     _library.SSL_CTX_set_cert_verify_callback(pointer, _judging, None)
     _library.SSL_CTX_ctrl(pointer, _SET_CERTIFICATES_BYTES_MAX, CHAIN_BYTES_MAX, None)
@@ -95,7 +96,7 @@ def ask_any(context: ssl.SSLContext) -> bool:
 
 
 def shown_certificates(session: Any) -> tuple[bytes, ...]:
-    """The certificates of the client of an `ssl.SSLObject`, in DER: its own first, then those it sent along."""
+    """Return the DER certificates that the client of an `ssl.SSLObject` presented: the leaf, then its chain."""
     if session is None or session.getpeercert(binary_form=True) is None:
         return ()
     # Public as `SSLObject.get_unverified_chain` from Python 3.13 on.

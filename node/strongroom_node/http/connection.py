@@ -1,4 +1,4 @@
-"""One client connection: has its messages answered in order, and keeps its limits."""
+"""A client connection: handles its requests in order and enforces its limits."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -22,22 +22,22 @@ _CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _CUT_SHORT: Final = "the request ended before its body did"
 _TOO_LATE: Final = "the request did not arrive in time"
 _AHEAD_BYTES_MAX: Final = 256 << 10
-"""Bytes that a client may send ahead of its answers; then reading stops."""
+"""Bytes that a client may pipeline ahead of its responses before reading pauses."""
 
 _AHEAD_BYTES_LOW: Final = _AHEAD_BYTES_MAX >> 2
-"""Where reading goes on. Well below the bound, or each small answer would let one more large read be copied."""
+"""Low watermark for resuming. Far below the limit, or each small response would cause another large read and copy."""
 
 _ANSWERS_PER_TURN: Final = 16
-"""Answers that need no waiting, before other connections have their turn."""
+"""Number of synchronous responses before yielding to other connections."""
 
 _REFUSED_SECONDS: Final = 2.0
-"""After a refusal, keep reading this long. Closing at once sends a reset, and the client may never see the answer."""
+"""Linger time after a rejection. Closing immediately sends a TCP reset, and the client may never see the response."""
 
 
 class Connection(asyncio.Protocol):
-    """Requests are answered one at a time, in order; `states` says what may follow what.
+    """Handles requests one at a time, in order. `states` defines the transitions.
 
-    Whatever may wait runs in a task of its own: `asyncio.timeout` and task groups fail outside of one.
+    Anything that may await runs in its own task, because `asyncio.timeout` and task groups require one.
     """
 
     __slots__ = (
@@ -64,29 +64,29 @@ class Connection(asyncio.Protocol):
         self._listener = listener
         self.state = states.HEAD
         self._messages = Messages()
-        self._held = 0  # bytes of a body that count against the listener's budget
+        self._held = 0  # body bytes charged to the listener's budget
         self._upload: Incoming | None = None
-        self._task: asyncio.Task[None] | None = None  # makes the answer; it outlives the client
-        self._turn: asyncio.Handle | None = None  # goes on when other connections have had their turn
+        self._task: asyncio.Task[None] | None = None  # produces the response; outlives the client
+        self._turn: asyncio.Handle | None = None  # resumes after yielding to other connections
         self._unsent = b""
         self._is_paused = False
         self.transport: Any = None
         self.stalled: asyncio.Event | None = None
-        """There while the client does not take what is written; set when it does again, or is gone."""
+        """Present while writing is paused. The event is set when the client resumes reading or disconnects."""
         self.has_ended = False
-        """Whether the client has said that it sends nothing more. It may still read."""
+        """Whether the client has closed its sending side. It may still read."""
         self.peer: tuple[str, int] = ("", 0)
         self.certificates: tuple[bytes, ...] = ()
         self.deadline = 0.0
-        """When the listener ends this connection, in seconds of the loop's clock; 0: never."""
+        """When the listener times out this connection, in seconds of the loop's clock; 0 means never."""
         self.since = 0.0
-        """When it was opened, or last sent a message or was answered."""
+        """When the connection was opened, or last had a request or a response."""
         self.has_spoken = False
 
     # --- asyncio.Protocol ----------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Register, unless there are too many connections."""
+        """Register with the listener, or abort if there are too many connections."""
         self.transport = transport
         if not self.peer[0]:
             name = transport.get_extra_info("peername")
@@ -99,7 +99,7 @@ class Connection(asyncio.Protocol):
         self._expect(self._listener.settings.timeouts.head)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature
-        """Forget the connection, once the request under way has ended: its client cannot take that back."""
+        """Unregister once the in-flight request has finished. Disconnecting does not cancel it."""
         self.state = states.LOST[self.state]
         self._messages.clear()
         if self._task is None:
@@ -113,12 +113,12 @@ class Connection(asyncio.Protocol):
             self._listener.forget(self)
 
     def pause_writing(self) -> None:
-        """The client does not read: take nothing more from it."""
+        """Apply backpressure: handle no more requests until the client reads its responses."""
         self.stalled = self.stalled or asyncio.Event()
         self._expect(self._listener.settings.timeouts.write)
 
     def resume_writing(self) -> None:
-        """Go on."""
+        """Resume handling requests."""
         if self.stalled is not None:
             self.stalled.set()
             self.stalled = None
@@ -127,9 +127,9 @@ class Connection(asyncio.Protocol):
             self._advance()
 
     def eof_received(self) -> bool:
-        """A client that half-closes still gets the answers to what it sent; TLS knows no half-closing."""
+        """Stay open to send the pending responses after a half-close, except with TLS, which does not support it."""
         self.has_ended = True
-        self.flush()  # TLS takes nothing more after this
+        self.flush()  # TLS accepts no more writes after this
         if self._upload is not None and self._turn is None:
             self._upload.fail(WireError(400, _CUT_SHORT))
         self._forget_waiting()
@@ -137,9 +137,9 @@ class Connection(asyncio.Protocol):
         return is_busy and self.state is not states.REFUSED and self.transport.get_extra_info("sslcontext") is None
 
     def _forget_waiting(self) -> None:
-        """A login that still waits for a thread, or a place among those who watch, belongs to clients who are there.
+        """Release this request's queued login work and its watch slot, which are meant for connected clients.
 
-        Without TLS a client that closes is seen as the end of its stream only: one that half-closes loses these.
+        Without TLS, a close is indistinguishable from a half-close, so a client that half-closes loses them too.
         """
         if self._task is not None:
             parts = self._listener.responder.parts
@@ -147,9 +147,9 @@ class Connection(asyncio.Protocol):
             parts.watchers.forget(self._task)
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes from the wire."""
+        """Buffer and process incoming bytes."""
         if self._unsent:
-            self.flush()  # a client that sends ahead: nothing may overtake its answers
+            self.flush()  # the client is pipelining: preserve the order of responses
         if self.state >= states.PASSED:
             return
         self._messages.add(data)
@@ -159,11 +159,11 @@ class Connection(asyncio.Protocol):
 
     @property
     def ahead(self) -> int:
-        """Bytes that have arrived and that nobody has taken yet."""
+        """Return the number of bytes received but not yet consumed."""
         return self._messages.waiting + (0 if self._upload is None else self._upload.waiting)
 
     def _go_on(self) -> None:
-        """Take what has arrived."""
+        """Process the buffered bytes."""
         self._turn = None
         if self._upload is None:
             self._advance()
@@ -171,7 +171,7 @@ class Connection(asyncio.Protocol):
             self._take_upload(self._upload)
 
     def _advance(self) -> None:
-        """Answer the messages that are there, until one has to wait or it is the turn of other connections."""
+        """Handle buffered requests until one has to wait or it is time to yield to other connections."""
         messages, settings = self._messages, self._listener.settings
         try:
             for _ in range(_ANSWERS_PER_TURN):
@@ -192,7 +192,7 @@ class Connection(asyncio.Protocol):
             self._pace()
 
     def _wait_for_more(self) -> None:
-        """Give the rest of a message its time. Raises WireError if all connections together keep too much."""
+        """Set the timeout for the rest of a request. Raises WireError if the listener's body budget is exceeded."""
         messages, timeouts = self._messages, self._listener.settings.timeouts
         if messages.head is None:
             if messages.has_begun:
@@ -209,7 +209,7 @@ class Connection(asyncio.Protocol):
             self._turn = self._listener.loop.call_soon(self._go_on)
 
     def _pace(self) -> None:
-        """Stop reading from a client that is too far ahead of its answers, or of whoever reads its upload."""
+        """Pause reading while the client is too far ahead of its responses or its upload's consumer, then resume."""
         most = _AHEAD_BYTES_LOW if self._is_paused else _AHEAD_BYTES_MAX
         if self.state >= states.PASSED or self._is_paused == (self.ahead > most) or self.transport.is_closing():
             return
@@ -221,7 +221,7 @@ class Connection(asyncio.Protocol):
             self.deadline = upload.pace.deadline(now)
 
     def _invite(self) -> None:
-        """Ask for an upload that its client sends only when it is asked to, unless it is there already."""
+        """Send `100 Continue` for an upload, unless its body has already started to arrive."""
         if self.state is states.UPLOADING and not self.ahead:
             self.transport.write(_CONTINUE)
 
@@ -229,7 +229,7 @@ class Connection(asyncio.Protocol):
         if self._messages.feed(upload, is_chunked=upload.length is None):
             self._upload = None
             self.state = states.UPLOAD_READ[self.state]
-            self.deadline = 0.0  # whoever has the body must know how long the answer may take
+            self.deadline = 0.0  # the handler that has the body is responsible for its own timeout
         else:
             if self._messages.waiting:
                 self._turn = self._listener.loop.call_soon(self._go_on)
@@ -238,7 +238,7 @@ class Connection(asyncio.Protocol):
             self.deadline = upload.pace.deadline(self._listener.loop.time())
         self._pace()
 
-    # --- answers -------------------------------------------------------------------------------------
+    # --- responses -----------------------------------------------------------------------------------
 
     def _respond(self, head: Head) -> None:
         listener, body = self._listener, self._messages.body
@@ -281,7 +281,7 @@ class Connection(asyncio.Protocol):
                 self._expect(self._listener.settings.timeouts.idle)
 
     def _send(self, head: Head | None, answer: Answer) -> None:
-        """Write an answer. Without a head to go by it is the last one."""
+        """Write a response. If `head` is None, close the connection afterwards."""
         if self.state >= states.PASSED or self.transport.is_closing():
             return
         listener = self._listener
@@ -323,20 +323,20 @@ class Connection(asyncio.Protocol):
         self._held = self._listener.hold(self._held, 0)
 
     def flush(self) -> None:
-        """Write the answer that waits for those of other connections."""
+        """Write the response that was held back for batching with other connections."""
         data, self._unsent = self._unsent, b""
         if data and not self.transport.is_closing():
             self.transport.write(data)
 
     def close(self) -> None:
-        """Hang up once everything is written; a client that does not take it is cut off in the end."""
+        """Close after writing everything. A client that does not read is aborted after the write timeout."""
         self.flush()
         self.state = states.CLOSED[self.state]
         self.transport.close()
         self._expect(self._listener.settings.timeouts.write)
 
     def _refuse(self, error: WireError) -> None:
-        """Answer what cannot be read as a message."""
+        """Send an error response for a request that cannot be read."""
         head, listener = self._messages.head, self._listener
         self._messages.clear()
         self._release_body()
@@ -349,7 +349,7 @@ class Connection(asyncio.Protocol):
             self._ignore_rest()
 
     def _ignore_rest(self) -> None:
-        """Hang up on a client that was refused, but go on reading for a while, and throw away what comes."""
+        """Close after a rejection, but linger for a while and discard what the client still sends."""
         self._upload = None
         self._messages.clear()
         if self.has_ended or self._listener.is_draining:
@@ -365,7 +365,7 @@ class Connection(asyncio.Protocol):
     # --- limits --------------------------------------------------------------------------------------
 
     def _expect(self, seconds: float, *, keep: bool = False) -> None:
-        """Something must happen within so many seconds, 0: some time; `keep` does not push an earlier end back."""
+        """Set the deadline `seconds` from now; 0 means none. With `keep`, an earlier deadline stays in effect."""
         now = self._listener.loop.time()
         at = now + seconds if seconds > 0 else 0.0
         if not keep:
@@ -374,9 +374,9 @@ class Connection(asyncio.Protocol):
             self.deadline = min(self.deadline or at, at)
 
     def expire(self) -> None:
-        """The deadline has passed: cancel the request under way, or hang up."""
+        """Handle an expired deadline: cancel the in-flight request or close the connection."""
         if self._task is not None and self._task.done():
-            return  # answered in this turn of the loop; the deadline is that of what follows
+            return  # finished in this loop iteration; the deadline belongs to what follows
         self.deadline = 0.0
         if self._upload is not None:
             self._upload.fail(WireError(408, _TOO_LATE))
@@ -390,7 +390,7 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def release(self) -> bytes:
-        """Leave the transport to the caller, who also gets the bytes that have arrived behind the head."""
+        """Hand the transport over to the caller and return the bytes received after the head."""
         self.state = states.PASSED_ON[self.state]
         self._upload = None
         self.transport.pause_reading()
@@ -398,10 +398,10 @@ class Connection(asyncio.Protocol):
 
     @property
     def is_busy(self) -> bool:
-        """True while a request is being answered."""
+        """Return whether a request is in flight."""
         return self._task is not None
 
     def cancel(self) -> None:
-        """Give up on the request under way; what it has written so far may stand."""
+        """Cancel the in-flight request. Writes that it has already issued may still take effect."""
         if self._task is not None:
             self._task.cancel()

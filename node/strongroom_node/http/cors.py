@@ -1,4 +1,4 @@
-"""Cross-origin requests of browsers, as `sys/config/cors` allows them."""
+"""Cross-origin resource sharing (CORS), as configured in `sys/config/cors`."""
 
 from typing import Any, Final
 
@@ -13,7 +13,7 @@ _METHODS: Final = ("DELETE", "GET", "OPTIONS", "POST", "PUT", "LIST", "PATCH")
 
 
 class Decision:
-    """Headers for the answer, or the whole answer to a preflight request."""
+    """The CORS headers for a response, or the complete response to a preflight request."""
 
     __slots__ = ("headers", "preflight")
 
@@ -23,7 +23,10 @@ class Decision:
 
 
 def decide(parts: Parts, listener: CORSSettings | None, origin: str, head: Head) -> Decision | None:
-    """What CORS makes of a request; None while it is off. The listener's own settings go first. Raises WireError."""
+    """Evaluate CORS for a request, or return None if it is disabled. Raises WireError.
+
+    The listener's own settings take precedence.
+    """
     settings: dict[str, Any]
     if listener is not None:
         settings = {
@@ -39,7 +42,7 @@ def decide(parts: Parts, listener: CORSSettings | None, origin: str, head: Head)
     if "*" not in allowed and not any(origin.lower() == one.lower() for one in allowed):
         raise WireError(403, "origin not allowed")
     headers = {"Access-Control-Allow-Origin": origin, "Vary": "Origin"}
-    # Whoever allows every origin does not mean that each of them may use what a browser has of its user.
+    # A wildcard origin must not let every site use the browser's credentials.
     if settings.get("allow_credentials") and "*" not in allowed:
         headers["Access-Control-Allow-Credentials"] = "true"
     wanted = head.headers.get("Access-Control-Request-Method")

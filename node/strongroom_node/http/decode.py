@@ -1,4 +1,4 @@
-"""From a complete HTTP message to the `Request` that the core answers. Linear work, nothing trusted."""
+"""Decode a complete HTTP message into the core's `Request`. All input is untrusted, and all work is linear."""
 
 import re
 from collections.abc import Mapping
@@ -19,11 +19,11 @@ from strongroom_node.sdk.request import LISTS, Operation, Request, is_object
 from strongroom_storage.crypto.entropy import UUIDSource
 
 PATH_BYTES_MAX: Final = 4096
-"""Of the decoded path. Storage keys end at 500 bytes; certificates in OCSP paths are the longest of the rest."""
+"""Limit on the decoded path. Storage keys are limited to 500 bytes; the longest other paths are OCSP requests."""
 SEGMENTS_MAX: Final = 128
 SNAPSHOT_PARAMETERS: Final = frozenset({"read_snapshot_id", "recover_snapshot_id"})
 SNAPSHOT_HEADERS: Final = frozenset({"X-Vault-Recover-Snapshot-Id", "X-Vault-Recover-Source-Path"})
-"""Vault Enterprise takes these on many paths. Ignoring one would read or overwrite live data in place of a backup's."""
+"""Vault Enterprise accepts these on many paths. Ignoring one would read or overwrite live data instead of a backup."""
 
 _WRITES: Final = {"POST": Operation.UPDATE, "PUT": Operation.UPDATE, "PATCH": Operation.PATCH}
 _BODILESS: Final = {
@@ -37,18 +37,18 @@ _TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"", "0", "f", "F", "FALSE", "false", "False"})
 _MERGE_PATCH: Final = "application/merge-patch+json"
 _PLAIN_PATH: Final = re.compile(r"(?:/[\w~-][\w.~-]*+)++/?", re.ASCII)
-"""Most paths: nothing to decode, nothing to refuse."""
+"""Fast path for most paths, which need no decoding and no further checks."""
 _PLAIN_CHARACTERS_MAX: Final = 2 * SEGMENTS_MAX
-"""Each segment has a slash and a character at least."""
+"""Each segment has a slash and at least one character."""
 _UNPRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _new_request_id: Final = UUIDSource()
-"""Requests are read on the event loop's thread only; their ids must be unique, not secret."""
+"""Used only on the event loop thread. Request IDs must be unique, but need not be secret."""
 
 
 def read_path(target: str) -> tuple[str, str]:
-    """The decoded path of a request target, with its leading slash, and the raw query.
+    """Split a request target into the decoded path, with its leading slash, and the raw query.
 
-    Raises WireError 400 for what no path may hold: too much, control characters, `.` and `..` segments.
+    Raises WireError 400 for a path that is too long or contains control characters or `.` and `..` segments.
     """
     raw, _, query = target.partition("?")
     if len(raw) < _PLAIN_CHARACTERS_MAX and _PLAIN_PATH.fullmatch(raw) is not None:
@@ -73,7 +73,7 @@ def read_path(target: str) -> tuple[str, str]:
 
 
 def read_query(query: str) -> dict[str, Any]:
-    """The fields of a query string; a repeated one becomes a list."""
+    """Parse a query string. A repeated parameter becomes a list."""
     if not query:
         return {}
     found: dict[str, Any] = {}
@@ -91,7 +91,7 @@ def read_query(query: str) -> dict[str, Any]:
 
 
 def read_sender(headers: CIMultiDictProxy[str]) -> Sender:
-    """Who asks, where, and how the answer is to be wrapped. Raises WireError 400."""
+    """Read the token, the namespace and the response-wrapping options from the headers. Raises WireError 400."""
     _reject_snapshot_access(SNAPSHOT_HEADERS, headers)
     namespace = headers.get("X-Vault-Namespace", "").strip("/")
     wrap = headers.get("X-Vault-Wrap-TTL")
@@ -110,7 +110,7 @@ def _reject_snapshot_access(names: frozenset[str], values: Mapping[str, Any]) ->
 
 
 def token_of(headers: CIMultiDictProxy[str]) -> str:
-    """The token a request carries; `X-Vault-Token` wins over a bearer."""
+    """Return a request's token. `X-Vault-Token` takes precedence over a bearer token."""
     token = headers.get("X-Vault-Token")
     if token:
         return token
@@ -123,7 +123,7 @@ def token_of(headers: CIMultiDictProxy[str]) -> str:
 def read_request(
     head: Head, body: bytes, path: str, query: str, settings: ListenerSettings, remote: tuple[str, int]
 ) -> Request:
-    """The core's request. `path` is below `/v1/`. Raises WireError."""
+    """Build the core's request. `path` is relative to `/v1/`. Raises WireError."""
     headers = head.headers
     method = head.method
     fields = read_query(query)
@@ -140,7 +140,7 @@ def read_request(
         kind = headers.get("Content-Type", "")
         if is_object(body) or is_form(body, kind) or (body and is_foreign(kind)):
             unread = UnreadBody(body, kind, settings.json_limits)
-        elif body:  # `null`, or a fault, which needs no token to be answered
+        elif body:  # `null` or invalid JSON, which can be rejected without a token
             data = read_small_body(body, kind)
     else:
         operation, data = Operation.READ if method == "GET" and not fields else _reading(method, fields), fields
@@ -168,7 +168,7 @@ def read_request(
 
 
 def _reading(method: str, fields: dict[str, Any]) -> Operation:
-    """The operation of a verb without a body; takes `list`, `scan` and `help` out of the fields if they are true."""
+    """Return the operation for a method without a body. A true `list`, `scan` or `help` is removed from `fields`."""
     if method in _BODILESS:
         return _BODILESS[method]
     if method != "GET":
@@ -176,7 +176,7 @@ def _reading(method: str, fields: dict[str, Any]) -> Operation:
     for name, operation in (("help", Operation.HELP), ("list", Operation.LIST), ("scan", Operation.SCAN)):
         if (asked := fields.get(name)) is None:
             continue
-        if isinstance(asked, list):  # the first one counts, as in Go
+        if isinstance(asked, list):  # use the first value, as Go does
             asked = asked[0]
         if asked in _TRUE:
             del fields[name]

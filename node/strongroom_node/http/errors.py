@@ -1,4 +1,4 @@
-"""Turns errors into status codes and the body `{"errors": [...]}`. Nothing else knows status codes."""
+"""Map errors to status codes and the `{"errors": [...]}` body. No other module maps errors to status codes."""
 
 from collections.abc import Iterable
 from typing import Any, Final, TypeVar
@@ -39,10 +39,10 @@ TIMED_OUT: Final = "request took too long and was cancelled; the result of a wri
 
 
 class WireError(Exception):
-    """A request that ends at the edge, before there is a request to hand to the core.
+    """An error at the HTTP edge, before a request reaches the core.
 
-    `status` is the HTTP status, `messages` what the answer says, `verbs` those of the path (405). Raised while a
-    message is still being read, it ends the connection; raised after that, it becomes an answer like any other.
+    `status` is the HTTP status, `messages` are the response's errors, and `verbs` are the allowed methods (405). Raised
+    while a message is still being read, it closes the connection. Raised later, it becomes an ordinary error response.
     """
 
     def __init__(self, status: int, *messages: str, verbs: Iterable[str] = ()) -> None:
@@ -53,16 +53,16 @@ class WireError(Exception):
 
 
 def headers_of(error: BaseException) -> dict[str, str] | None:
-    """Headers of the answer to an error."""
+    """Return the response headers for an error."""
     if isinstance(error, sdk.TooManyRequests):
         return error.headers
     if isinstance(error, sdk.UnsupportedOperation) or (isinstance(error, WireError) and error.status == 405):
-        return {"Allow": ", ".join(error.verbs)}  # RFC 9110, section 15.5.6: it has to be there
+        return {"Allow": ", ".join(error.verbs)}  # required by RFC 9110, section 15.5.6
     return None
 
 
 def refusal(error: BaseException) -> tuple[int, tuple[str, ...]] | None:
-    """Status and messages of an expected failure; None for one that only the log may know."""
+    """Return the status and messages for an expected error, or None for one whose details must only be logged."""
     if isinstance(error, WireError):
         return error.status, error.messages
     if isinstance(error, sdk.RequestError):
@@ -81,12 +81,12 @@ _T = TypeVar("_T")
 
 
 def _lookup(table: dict[type[BaseException], _T], error: BaseException, default: _T) -> _T:
-    """The table's entry for the error's class, or for the nearest class above it."""
+    """Return the table's entry for the error's class or its nearest base class."""
     return next((table[kind] for kind in type(error).__mro__ if kind in table), default)
 
 
 def error_body(messages: tuple[str, ...], data: dict[str, Any] | None = None) -> bytes:
-    """`{"errors": [...]}`, with `data` beside it in the rare answers that have both."""
+    """Encode `{"errors": [...]}`, adding `data` for the rare responses that have both."""
     body: dict[str, Any] = {"errors": list(messages)}
     if data is not None:
         body["data"] = data

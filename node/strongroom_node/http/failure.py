@@ -1,4 +1,4 @@
-"""The answer to a request that failed. An error that is no answer is logged and becomes a bare 500."""
+"""Error responses. An unexpected error is logged and becomes a 500 without details."""
 
 import structlog
 
@@ -11,7 +11,7 @@ _log = structlog.get_logger("http")
 
 
 def answer_to(error: Exception, request_id: str = "", target: str = "") -> Answer:
-    """The answer to a request that failed. `target` is where a client that is redirected asks again."""
+    """Build the response to a failed request. `target` is the path and query to use in a redirect."""
     if isinstance(error, RedirectToActive):
         return Answer(307, headers={"Location": error.address.rstrip("/") + target})
     found = refusal(error)
@@ -26,7 +26,7 @@ def answer_to(error: Exception, request_id: str = "", target: str = "") -> Answe
 
 
 def _place(error: Exception) -> str:
-    """Where an unexpected error arose: file and line, without any value."""
+    """Return the file and line at which an error was raised, without any values."""
     trace = error.__traceback__
     while trace is not None and trace.tb_next is not None:
         trace = trace.tb_next

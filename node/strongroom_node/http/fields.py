@@ -1,6 +1,6 @@
-"""The fields of a body: JSON whatever its type says, or a form.
+"""Decode a request body into fields: JSON regardless of its content type, or a form.
 
-Without a valid token only a small body is taken, one that holds the event loop for a few milliseconds at most.
+Without a valid token, only a small body is accepted, which blocks the event loop for a few milliseconds at most.
 """
 
 import math
@@ -22,15 +22,15 @@ FORM_BYTES_MAX: Final = 1 << 20
 
 _FORM: Final = "application/x-www-form-urlencoded"
 _SHORT_BYTES: Final = 256 << 10
-"""Nearly all bodies: too short for `LONG_NUMBERS_MAX`, so that what is left to look at is how deep they nest."""
+"""Covers nearly all bodies. They are too short to exceed `LONG_NUMBERS_MAX`, so only their depth needs a check."""
 _NO_OBJECT_BYTES_MAX: Final = 4096
-"""A longer body that is no object is refused as such, without a look for further faults."""
+"""A longer body that is not an object is rejected for that reason, without checking for other errors."""
 _BAD_JSON: Final = "failed to decode JSON input: "
 _NO_OBJECT: Final = f"{_BAD_JSON}expected an object"
 
 
 def _fraction(text: str) -> float:
-    """Msgspec takes 27 us for a number such as 1.999999999999999999999e-300, Python 1."""
+    """Parse a float with Python, which takes 1 us for 1.999999999999999999999e-300 where msgspec takes 27 us."""
     value = float(text)
     if math.isinf(value):
         raise ValueError("out of range")
@@ -39,18 +39,18 @@ def _fraction(text: str) -> float:
 
 _decode: Final = msgspec.json.Decoder(float_hook=_fraction).decode
 _decode_small: Final = msgspec.json.Decoder(float_hook=str).decode
-"""No path without a token has a field that is a fraction: they stay texts, which costs nothing."""
+"""No unauthenticated path has a float field, so floats stay strings, which costs nothing."""
 
 
 def read_body(body: bytes, content_type: str, limits: JSONLimits) -> dict[str, Any]:
-    """The fields of a body from a client with a valid token. Raises WireError 400 or 413."""
+    """Decode the body of a request with a valid token. Raises WireError 400 or 413."""
     for _ in looking(body, content_type, limits):
         pass
     return decoded(body, content_type)
 
 
 def read_small_body(body: bytes, content_type: str) -> dict[str, Any]:
-    """The fields of a small body, which needs no token. Raises WireError 400 or 413."""
+    """Decode a small body, which needs no token. Raises WireError 400 or 413."""
     if is_form(body, content_type):
         return _read_form(body, STRANGER_FORM_BYTES_MAX)
     if len(body) > STRANGER_BYTES_MAX:
@@ -63,17 +63,17 @@ def read_small_body(body: bytes, content_type: str) -> dict[str, Any]:
 
 
 def is_form(body: bytes, content_type: str) -> bool:
-    """True for a form. A body that looks like a JSON object is one, whatever its type says."""
+    """Return whether a body is a form. A body that looks like a JSON object is JSON, regardless of its content type."""
     return content_type.startswith(_FORM) and not is_object(body)
 
 
 def is_foreign(content_type: str) -> bool:
-    """True for a media type that has no fields. Only paths that declare it take such a body."""
+    """Return whether a media type is neither JSON nor a form. Only paths that declare the type accept such a body."""
     return bool(content_type) and "json" not in content_type and not content_type.startswith(_FORM)
 
 
 def looking(body: bytes, content_type: str, limits: JSONLimits) -> Iterator[None]:
-    """Raise WireError unless a body may be `decoded`. The event loop may go on wherever this yields."""
+    """Raise WireError unless a body is safe to pass to `decoded`. Yields where the event loop may run."""
     if not is_form(body, content_type):
         try:
             yield from look_at(body, limits)
@@ -82,12 +82,12 @@ def looking(body: bytes, content_type: str, limits: JSONLimits) -> Iterator[None
 
 
 def decoded(body: bytes, content_type: str) -> dict[str, Any]:
-    """The fields of a body whose bounds were looked at. Raises WireError 400 or 413."""
+    """Decode a body whose limits have been checked. Raises WireError 400 or 413."""
     return _read_form(body, FORM_BYTES_MAX) if is_form(body, content_type) else _read_object(body, _decode)
 
 
 def read_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | None:
-    """The fields of an object that is too short to be out of bounds; None if more has to be looked at."""
+    """Decode an object that is too short to exceed the limits. Return None if the full checks are needed."""
     size = len(body)
     is_within = size <= min(_SHORT_BYTES, limits.strings or size, limits.entries or size)
     if not is_within or body[:1] != b"{" or _is_deep(body, limits.depth):
@@ -95,7 +95,7 @@ def read_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | None:
     try:
         value: dict[str, Any] = _decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError):
-        return None  # the caller then decodes it in full, which finds the reason
+        return None  # the caller falls back to the full decoder, which reports the reason
     return value
 
 
@@ -124,7 +124,7 @@ def _read_object(body: bytes, decode: Any) -> dict[str, Any]:
 
 
 def _reason(error: Exception) -> str:
-    """The fault, without a word of the body."""
+    """Describe a decoding error without quoting the body."""
     text = str(error)
     if "truncated" in text:
         return "unexpected EOF"

@@ -1,4 +1,4 @@
-"""Header lines that every answer of a listener has: our own, and those that its operator chose."""
+"""The headers on every response of a listener: the built-in ones and the operator's custom headers."""
 
 import re
 from collections.abc import Mapping
@@ -11,20 +11,20 @@ _ALWAYS: Final = {
     "Strict-Transport-Security": "max-age=31536000; includeSubDomains",
 }
 _FRAMING: Final = frozenset({"connection", "content-length", "content-type", "date", "transfer-encoding"})
-"""Headers that only `answer.wire` may set: they say where the message ends."""
+"""Headers that only `answer.wire` may set, because they frame the message."""
 
 _LINE: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+: [^\x00-\x08\x0a-\x1f\x7f\ud800-\udfff]*")
 
 
 class Fixed(NamedTuple):
-    """The lines of all answers with one status. `chosen` are the names that the operator has the last word on."""
+    """The header lines for all responses with one status. The names in `chosen` override a response's own headers."""
 
     lines: str
     chosen: frozenset[str] = frozenset()
 
 
 class FixedLines(dict[int, Fixed]):
-    """By status; made when the first answer with it is sent."""
+    """A cache of header lines by status, filled on first use."""
 
     def __init__(self, settings: ListenerSettings) -> None:
         super().__init__()
@@ -33,7 +33,7 @@ class FixedLines(dict[int, Fixed]):
         self._own = {name: value for name, value in own.items() if value}
 
     def __missing__(self, status: int) -> Fixed:
-        """Make them."""
+        """Build and cache the header lines for `status`."""
         custom = self._custom
         layers = (
             custom.get("default", {}),
@@ -46,16 +46,16 @@ class FixedLines(dict[int, Fixed]):
 
 
 def fixed_lines(*layers: Mapping[str, str]) -> str:
-    """Header lines of every answer: our own, replaced and added to by each layer in turn, whatever their case."""
+    """Format the built-in headers, overridden and extended by each layer in order. Names are case-insensitive."""
     found = {name.lower(): (name, value) for layer in (_ALWAYS, *layers) for name, value in layer.items()}
     return "".join(header_line(name, value) for name, value in found.values())
 
 
 def header_line(name: str, value: str) -> str:
-    """A header line; nothing for what cannot stand in one, or would say where the message ends."""
+    """Format a header line. Return an empty string for an invalid header or a framing header."""
     line = f"{name}: {value}"
     return f"{line}\r\n" if _LINE.fullmatch(line) is not None and name.lower() not in _FRAMING else ""
 
 
 ALWAYS: Final = Fixed(fixed_lines())
-"""Those of a listener without any of its operator's."""
+"""The header lines of a listener without custom headers."""

@@ -1,4 +1,4 @@
-"""Names and values of forms and queries. Any text takes only a few calls, however many escapes it has."""
+"""Parse URL-encoded forms and query strings. Each value takes only a few calls, however many escapes it has."""
 
 import re
 from binascii import a2b_qp
@@ -7,17 +7,17 @@ from urllib.parse import unquote_to_bytes
 
 FIELDS_MAX: Final = 256
 STRANGER_BYTES_MAX: Final = 128 << 10
-"""Of a form that needs no token: escapes in one take four times as long as in JSON."""
+"""Size limit for an unauthenticated form. Its escapes take four times as long to decode as JSON's."""
 
 _FAULTY_ESCAPES_MAX: Final = 4096
-"""In a text with a `%` that begins no escape, which is kept as it is: browsers send none, people do."""
+"""Limit on escapes in input with a stray `%`, which is preserved. Browsers never send one, but people do."""
 
 _AS_IN_MAIL: Final = bytes.maketrans(b"+%", b" =")
 _BROKEN_LINE: Final = re.compile(rb"%[\r\n]")
 
 
 def read_pairs(text: bytes) -> list[tuple[str, str]]:
-    """Names and values in their order. Raises ValueError for too many, and for what is no UTF-8."""
+    """Return the name-value pairs in order. Raises ValueError for too many pairs or invalid UTF-8."""
     if text.count(b"&") >= FIELDS_MAX:
         raise ValueError(f"more than {FIELDS_MAX} fields")
     parted = [piece.partition(b"=") for piece in text.split(b"&") if piece]
@@ -26,10 +26,10 @@ def read_pairs(text: bytes) -> list[tuple[str, str]]:
 
 
 def _plain(text: bytes, may_err: bool) -> str:
-    """Without escapes.
+    """Decode percent escapes and plus signs.
 
-    Python has no fast way to decode many `%41`, of which a client without a token may send a mebibyte. It has one for
-    `=41`, the same escape in mail (RFC 2045, section 6.7).
+    An unauthenticated client can send a mebibyte of `%41`, and Python has no fast decoder for that. It does have one
+    for `=41`, the equivalent quoted-printable escape (RFC 2045, section 6.7).
     """
     escapes = text.count(b"%")
     if not escapes:

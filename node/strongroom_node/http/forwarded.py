@@ -1,4 +1,4 @@
-"""The address of a client behind trusted proxies."""
+"""Resolve a client's address from the `X-Forwarded-For` header of trusted proxies."""
 
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
@@ -26,16 +26,16 @@ def _parse(text: str) -> IPv4Address | IPv6Address | None:
 
 
 def is_within(address: str, networks: tuple[Network, ...]) -> bool:
-    """True if the address lies in one of the networks."""
+    """Return whether an address is in one of the networks."""
     found = _parse(address)
     return found is not None and any(found in network for network in networks)
 
 
 def client_address(peer: tuple[str, int], headers: CIMultiDictProxy[str], rule: ForwardedFor) -> tuple[str, int]:
-    """The address and port of the client behind trusted proxies; the peer's own without any.
+    """Return the address and port of the client behind trusted proxies, or the peer's own if there are none.
 
-    The header is read from its end, where the nearest proxy writes, `hop_skips` entries further on.
-    Raises WireError 400.
+    The header is read from its end, where the nearest proxy appends, skipping `hop_skips` entries. Raises WireError
+    400.
     """
     if not rule.authorized:
         return peer

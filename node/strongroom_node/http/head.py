@@ -1,15 +1,15 @@
-"""One request's head: llhttp, through httptools, behind our own framing.
+"""Parse a request's head (request line and headers) with llhttp, through httptools, behind our own framing.
 
-llhttp does not know the verbs LIST and SCAN, and a parser that is fed a stream would decide for itself where
-messages begin. So the connection cuts the stream: it hands over exactly the bytes up to the first empty line, and
-the verb, which by then is certainly a verb and not part of a body, is looked up here. An unknown word that is ours
-is shown to llhttp as `GET`, which it treats without any exception of its own; nothing behind the verb is touched.
+llhttp does not support the methods LIST and SCAN, and a parser fed with a stream would decide by itself where messages
+begin. So the connection splits the stream and passes exactly the bytes up to the first empty line. The first word is
+then certainly a method and not part of a body, and is looked up here. A Vault method that llhttp lacks is presented to
+it as `GET`, for which it has no special cases. The rest of the head is unchanged.
 
-A body never reaches llhttp. Its length comes from the head that llhttp accepted. A parser that still waits for a
-body is dropped with the message; a new one costs 0.2 us.
+A body never reaches llhttp. Its length comes from the head that llhttp accepted. A parser that still expects a body is
+discarded with the message; a new one costs 0.2 us.
 
-Clients say much the same in every message. When only the first line of a head is new, and plain, what llhttp made of
-the other lines is used again.
+Clients repeat the same headers in most requests. If only the request line differs and it is a simple one, the
+previously parsed headers are reused.
 """
 
 import re
@@ -30,7 +30,7 @@ _CONTENT_LENGTH_DIGITS_MAX: Final = 15
 _MALFORMED: Final = "malformed HTTP request"
 
 _OLD_WEBSOCKET: Final = "Sec-WebSocket-Key1"
-"""A client that sends this header sends eight more bytes behind the head, which no length covers."""
+"""A client that sends this header sends eight more bytes after the head, which no length accounts for."""
 
 _ONCE: Final = frozenset(
     {
@@ -46,25 +46,25 @@ _ONCE: Final = frozenset(
         "user-agent",
     }
 )
-"""Headers that may stand once (RFC 9110). Of two values a proxy may have believed the other one."""
+"""Headers that may appear only once (RFC 9110). Given two values, a proxy might have used the other one."""
 
 _READ: Final = _ONCE | {"authorization", "connection", "expect", "forwarded", "x-forwarded-for", "x-real-ip"}
-"""Headers that have a meaning here, beside those that begin with `x-vault-`."""
+"""Headers that this server interprets, in addition to those that start with `x-vault-`."""
 
 _LATER_VERSIONS: Final = frozenset(b"HTTP/1.%d" % minor for minor in range(2, 10))
 
 _PLAIN: Final = re.compile(rb"(GET|LIST|POST|PUT|DELETE) (/[\w/.~%?=&+:@,*-]*+) HTTP/1\.1", re.ASCII)
-"""A first line that means the same to every parser."""
+"""A request line that every parser interprets in the same way."""
 
 _AUTHORITY: Final = re.compile(r"https?://[^/?#]+(?=/)", re.IGNORECASE)
-"""What an absolute target has before its path (RFC 9112, section 3.2.2), as clients send it to a proxy."""
+"""The scheme and authority of an absolute-form target (RFC 9112, section 3.2.2), as clients send it to a proxy."""
 
 _KEPT_BYTES_MAX: Final = 2048
-"""Of the other lines; browsers and service meshes send a kilobyte, most clients a tenth of that."""
+"""Size limit for cached headers. Browsers and service meshes send a kilobyte, and most clients a tenth of that."""
 
 
 class Sender(NamedTuple):
-    """What the headers say beside the request itself; the same in every message of most clients."""
+    """The Vault request options in the headers. Most clients send the same ones with every request."""
 
     token: str
     namespace: str
@@ -72,14 +72,15 @@ class Sender(NamedTuple):
     wrap_format: str
 
     def __repr__(self) -> str:
-        """Without the token."""
+        """Omit the token."""
         return "<Sender>"
 
 
 class Head:
-    """The head of a message. `target` is as sent, without scheme and host; `length` is None for a chunked body.
+    """A request line and headers. `target` is as sent, without scheme and host. `length` is None for a chunked body.
 
-    `knows_chunks`: the answer may be chunked, as HTTP/1.1 has it. `sender` is what `decode` has made of the headers.
+    `knows_chunks` is true for HTTP/1.1, which allows a chunked response. `sender` caches what `decode` read from the
+    headers.
     """
 
     __slots__ = ("expects_continue", "headers", "keeps_alive", "knows_chunks", "length", "method", "sender", "target")
@@ -98,7 +99,7 @@ class Head:
 
 
 class HeadParser:
-    """Parses heads of one connection."""
+    """Parses the request heads of one connection."""
 
     __slots__ = ("_headers_max", "_kept", "_lines", "_parser", "_seen")
 
@@ -110,7 +111,7 @@ class HeadParser:
         self._kept: Head | None = None
 
     def parse(self, data: bytes) -> Head:
-        """The head in `data`, which ends with the first empty line in it. Raises WireError (400, 405, 417, 505)."""
+        """Parse the head in `data`, which ends with its first empty line. Raises WireError (400, 405, 417, 505)."""
         kept, lines = self._kept, self._lines
         if kept is not None and data.endswith(lines):
             first = _PLAIN.fullmatch(data, 0, len(data) - len(lines))
@@ -131,7 +132,7 @@ class HeadParser:
         first = data[:end]
         if data.count(b"\n") != data.count(b"\r\n") or data.find(0) >= 0 or not (first.isascii() or _is_utf8(first)):
             raise WireError(400, _MALFORMED)
-        if first[-8:] in _LATER_VERSIONS:  # RFC 9110, section 2.5: to be answered as the latest that is known
+        if first[-8:] in _LATER_VERSIONS:  # RFC 9110, section 2.5: treat as the highest supported minor version
             data = first[:-1] + b"1" + data[end:]
         if verb in _UNKNOWN_TO_PARSER:
             data = b"GET" + data[len(verb) :]
@@ -145,14 +146,14 @@ class HeadParser:
         try:
             parser.feed_data(data)
         except HttpParserUpgrade:
-            is_upgrade = True  # that is not taken up
+            is_upgrade = True  # the upgrade is ignored
         except HttpParserError as error:
             if isinstance(error.__context__, WireError):  # our own, from `on_header`
                 raise error.__context__ from None
-            # The library's text may quote the request, and with it perhaps a token.
+            # The library's message may quote the request, including a token.
             raise WireError(400, _MALFORMED) from None
         finally:
-            self._parser = seen.parser = None  # no cycle that the collector would have to find
+            self._parser = seen.parser = None  # avoid a reference cycle
         if not seen.is_whole:
             raise WireError(400, _MALFORMED)
         head = _head(verb, seen, parser.get_http_version(), self._headers_max)
@@ -162,7 +163,7 @@ class HeadParser:
 
 
 class _Seen:
-    """Collects what the parser reports of one head."""
+    """Collects the parser's callbacks for one head."""
 
     __slots__ = ("headers", "is_whole", "keeps_alive", "parser", "target")
 
@@ -173,13 +174,14 @@ class _Seen:
         self.is_whole = self.keeps_alive = False
 
     def on_url(self, url: bytes) -> None:
-        """It may come in pieces."""
+        """Collect the request target, which may arrive in fragments."""
         self.target += url
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """One line; blanks before the value are gone, those behind it are not.
+        """Collect one header. The parser strips leading whitespace from the value, but not trailing whitespace.
 
-        Octets that are no UTF-8 mean nothing (RFC 9110, section 5.5): such a line is passed over unless it is for us.
+        Non-UTF-8 octets are opaque (RFC 9110, section 5.5). Such a header is skipped, or rejected if this server
+        interprets it.
         """
         if not value.isascii() and not _is_utf8(value):
             said = name.lower().decode()
@@ -189,7 +191,7 @@ class _Seen:
         self.headers.append((name.decode(), value.decode().rstrip(" \t")))
 
     def on_headers_complete(self) -> None:
-        """Ask now whether the connection stays open: later the parser has forgotten it."""
+        """Record whether the connection is keep-alive now, because the parser resets that state later."""
         self.is_whole = True
         self.keeps_alive = self.parser is not None and self.parser.should_keep_alive()
 
@@ -205,7 +207,7 @@ def _verb(data: bytes) -> bytes:
 
 
 def _is_utf8(data: bytes) -> bool:
-    """True if the text can be encoded again later."""
+    """Return whether the bytes are valid UTF-8, so that they can be encoded again later."""
     try:
         data.decode()
     except UnicodeDecodeError:
@@ -214,12 +216,12 @@ def _is_utf8(data: bytes) -> bool:
 
 
 def _require_target(verb: bytes, target: str) -> None:
-    """Raise WireError unless what is no path is another form of RFC 9112, section 3.2, with a host if it has one."""
+    """Raise WireError unless a non-path target is `*` for OPTIONS or has a valid host (RFC 9112, section 3.2)."""
     if target == "*" and verb == b"OPTIONS":
         return
     try:
         parts = urlsplit(target)
-        has_host = bool(parts.hostname) and parts.port != 0  # a port that is none raises
+        has_host = bool(parts.hostname) and parts.port != 0  # an invalid port raises ValueError
     except ValueError:
         has_host = False
     if not has_host:
@@ -227,7 +229,7 @@ def _require_target(verb: bytes, target: str) -> None:
 
 
 def _headers(lines: list[tuple[str, str]], headers_max: int) -> CIMultiDictProxy[str]:
-    """Raises WireError for too many, and for two where one may be."""
+    """Build the header map. Raises WireError for too many headers or a repeated singleton header."""
     names = [name.lower() for name, _ in lines]
     is_repeated = len(set(names)) < len(names) and any(names.count(name) > 1 for name in _ONCE)
     headers = CIMultiDictProxy(CIMultiDict(lines))
@@ -237,7 +239,7 @@ def _headers(lines: list[tuple[str, str]], headers_max: int) -> CIMultiDictProxy
 
 
 def _length(headers: CIMultiDictProxy[str], *, is_11: bool) -> int | None:
-    """Bytes of the body; None if it comes in chunks. Raises WireError."""
+    """Return the body's length, or None if it is chunked. Raises WireError."""
     if "Transfer-Encoding" in headers:
         codings = [coding.lower() for coding in headers.getall("Transfer-Encoding")]
         if "Content-Length" in headers or not is_11:

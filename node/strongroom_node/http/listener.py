@@ -1,4 +1,4 @@
-"""A listener: a bound socket, its connections, and the way from a message to its answer."""
+"""A listener: its bound sockets, its connections and their shared limits."""
 
 import asyncio
 import contextlib
@@ -24,28 +24,28 @@ from strongroom_node.http.sockets import BACKLOG, UnixSocket, bind_tcp, share
 from strongroom_node.http.tls import load_certificates, make_context
 
 BODIES_BYTES_MAX: Final = 256 << 20
-"""Memory for all bodies that are arriving or being handled, or for the largest one allowed."""
+"""Memory budget for all bodies being received or handled. It grows to the maximum request size if that is larger."""
 
 _SMALL_BODY_BYTES: Final = 64 << 10
-"""Smaller bodies are taken even when that memory is used up."""
+"""Bodies up to this size are accepted even when the budget is exhausted."""
 
 _SILENT_SECONDS: Final = 10.0
-"""A client that was answered this lately may be about to ask again, so its connection stays."""
+"""A connection that was active this recently may be about to send another request, so it is not evicted."""
 
 _ROOM_SHARE: Final = 64
-"""When there is no room, one in so many connections may be closed at once."""
+"""At the connection limit, one in this many connections may be evicted at once."""
 
 _CANCEL_SECONDS: Final = 1.0
-"""Time for a cancelled request to end."""
+"""Time allowed for a cancelled request to finish."""
 
 _log = structlog.get_logger("http")
 
 
 class Listener:
-    """Serves connections on one address; `responder` answers their messages. `start` before use, `drain` after."""
+    """Serves connections on one address; `responder` handles their requests. Call `start` first and `drain` last."""
 
     def __init__(self, responder: Responder, now: Callable[[], float] = time.time) -> None:
-        """`now` gives Unix seconds. Raises TLSInvalid if the settings' certificates do not work."""
+        """Create a listener. `now` returns Unix seconds. Raises TLSInvalid if the certificates are unusable."""
         settings = responder.settings
         self.responder = responder
         self.loop = asyncio.get_running_loop()
@@ -57,7 +57,7 @@ class Listener:
         self.body_bytes = 0
         self._emptied = asyncio.Event()
         self.connections: dict[Connection, None] = {}
-        """In the order in which they came; a dictionary keeps it."""
+        """An ordered set of the connections, oldest first."""
         self._servers: list[asyncio.Server] = []
         self._acceptor: Acceptor | None = None
         self._unix_socket: UnixSocket | None = None
@@ -65,7 +65,7 @@ class Listener:
         self._use(settings)
 
     def apply(self, settings: ListenerSettings) -> None:
-        """Use other settings from the next message on. The address stays."""
+        """Apply new settings from the next request on. The address does not change."""
         self.responder.apply(settings)
         self._use(settings)
 
@@ -75,7 +75,7 @@ class Listener:
 
     @property
     def port(self) -> int:
-        """The bound port, 0 for a Unix socket."""
+        """Return the bound port, or 0 for a Unix socket."""
         if self.settings.path is not None:
             return 0
         if self._acceptor is not None:
@@ -85,22 +85,22 @@ class Listener:
 
     @property
     def tls_seconds(self) -> tuple[float | None, float | None]:
-        """Time for a handshake, and for a farewell; None for both without TLS.
+        """Return the TLS handshake and shutdown timeouts, or None for both without TLS.
 
-        A farewell begins with what the client has not taken yet: of a last answer that may be most.
+        The shutdown includes flushing what the client has not read yet, which may be most of the last response.
         """
         timeouts = self.settings.timeouts
         return (None, None) if self.context is None else (timeouts.tls_handshake, timeouts.write or None)
 
     @property
     def waits_for_clients(self) -> bool:
-        """Whether a client has to say something before there is a connection: a PROXY header, or its part of TLS."""
+        """Return whether a client must send a PROXY header or a TLS handshake before its connection is set up."""
         return self.context is not None or self.settings.proxy_protocol is not None
 
-    # --- life ----------------------------------------------------------------------------------------
+    # --- lifecycle -----------------------------------------------------------------------------------
 
     async def start(self, deal: Deal | None = None) -> None:
-        """Bind and accept; `deal` may pass connections on. Raises OSError with the address in its text."""
+        """Bind and accept. `deal` may pass connections to other processes. Raises OSError naming the address."""
         settings = self.settings
         if settings.path is not None:
             self._unix_socket = UnixSocket(settings.path, settings)
@@ -118,7 +118,7 @@ class Listener:
         self._sweep()
 
     def welcome(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
-        """Serve a connection that another process of this node has accepted; one from inside the node has no TLS."""
+        """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
         if self._acceptor is not None and not self._is_closed:
             self._acceptor.welcome(client, peer, is_inside=is_inside)
         else:
@@ -131,15 +131,15 @@ class Listener:
         return [self._unix_socket.socket]
 
     def reload(self) -> None:
-        """Read the certificates again. Raises TLSInvalid, and then the old ones stay."""
+        """Reload the certificates. If this raises TLSInvalid, the old ones stay in use."""
         if self.context is not None and self.settings.tls is not None:
             load_certificates(self.context, self.settings.tls)
 
     async def drain(self, seconds: float, idle_seconds: float = 0.0) -> None:
-        """Accept nothing more and let requests under way finish, for at most so long; then cancel them and hang up.
+        """Stop accepting and wait up to `seconds` for in-flight requests, then cancel them and close all connections.
 
-        Open connections may ask once more within `idle_seconds`, and so may those that are on their way. A client that
-        has just sent a request would otherwise not know whether it was read. The answer says that it was the last.
+        Open and pending connections may send one more request within `idle_seconds`. Otherwise a client that has just
+        sent one could not know whether it was read. The response carries `Connection: close`.
         """
         self.is_draining = True
         acceptor = self._stop_accepting()
@@ -160,7 +160,7 @@ class Listener:
             self._unix_socket.remove()
 
     def _stop_accepting(self) -> Acceptor:
-        """Close the sockets. Those who wait in their queues are connected, as far as they know, and are served."""
+        """Close the listening sockets, but serve the clients in their backlogs, which consider themselves connected."""
         if self._acceptor is None:
             bound = [one for server in self._servers for one in server.sockets]
             self._acceptor = Acceptor(self, [share(one.fileno()) for one in bound])
@@ -176,15 +176,15 @@ class Listener:
                 await asyncio.wait_for(self._emptied.wait(), seconds)
 
     def _more_may_come(self) -> bool:
-        """Whether connections are on their way."""
+        """Return whether any connection is still pending."""
         return not self._is_closed and self._acceptor is not None and self._acceptor.is_busy
 
     # --- connections ---------------------------------------------------------------------------------
 
     def admit(self, connection: Connection) -> bool:
-        """Register a new connection. If there are too many, those that have been silent longest are closed.
+        """Register a new connection. At the connection limit, evict the connections that have been idle longest.
 
-        False if none has been silent for long.
+        Return False if none can be evicted or the listener is closed.
         """
         most = self.settings.connections_max
         if self._is_closed or (len(self.connections) >= most and not self._make_room(most)):
@@ -193,7 +193,7 @@ class Listener:
         return True
 
     def _make_room(self, most: int) -> bool:
-        """Hang up on some at once, for looking for one takes as long; first on those who have never said anything."""
+        """Evict a batch of idle connections, unused ones first. Finding a batch costs no more than finding one."""
         before = self.loop.time() - _SILENT_SECONDS
         silent = [one for one in self.connections if not (one.is_busy or (one.has_spoken and one.since > before))]
         silent.sort(key=lambda connection: (connection.has_spoken, connection.since))
@@ -203,17 +203,17 @@ class Listener:
         return bool(silent)
 
     def forget(self, connection: Connection) -> None:
-        """A connection is gone."""
+        """Unregister a closed connection."""
         self.connections.pop(connection, None)
         self.note_end()
 
     def note_end(self) -> None:
-        """A connection is gone, or nothing has come of it."""
+        """Wake `drain` if the last open or pending connection has gone."""
         if self.is_draining and not self.connections and not self._more_may_come():
             self._emptied.set()
 
     def hold(self, before: int, after: int) -> int:
-        """Allow an unfinished body to grow from `before` to `after` bytes, or to go. Raises WireError (503)."""
+        """Change a body's share of the memory budget from `before` to `after` bytes. Raises WireError (503)."""
         total = self.body_bytes + after - before
         most = self.settings.request_bytes_max
         if after > max(before, _SMALL_BODY_BYTES) and total > max(BODIES_BYTES_MAX, most) and most > 0:
@@ -222,7 +222,7 @@ class Listener:
         return after
 
     def sweep(self, now: float) -> None:
-        """End what should have happened before `now`, seconds of the loop's clock."""
+        """Time out the connections whose deadline is before `now`, in seconds of the loop's clock."""
         for connection in [c for c in self.connections if 0 < c.deadline < now]:
             connection.expire()
 
@@ -231,11 +231,11 @@ class Listener:
         self._sweeper = self.loop.call_later(self.settings.timeouts.sweep, self._sweep)
 
     def report(self, error: BaseException) -> None:
-        """Log an error that could not be answered."""
+        """Log an error for which no response could be sent."""
         _log.error("connection failed", error=type(error).__name__)
 
     def trusts_proxy(self, address: str) -> bool | None:
-        """Whether a peer's PROXY header is believed; None: the peer is to be turned away."""
+        """Return whether to trust a peer's PROXY header, or None if the peer must be rejected."""
         rule = self.settings.proxy_protocol
         if rule is None or rule.behavior == "use_always":
             return rule is not None

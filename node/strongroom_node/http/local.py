@@ -1,4 +1,4 @@
-"""What a node answers for itself, sealed or not, without the pipeline: health, seal status, ceremonies, leader."""
+"""Endpoints that a node serves itself, even when sealed, outside the pipeline: health, seal status, unseal, leader."""
 
 from collections.abc import Callable
 from ipaddress import ip_network
@@ -34,7 +34,7 @@ _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
 def health(core: "Core", head: Head, query: str) -> Answer:
-    """`sys/health`: the state of this node as a status code that load balancers can choose."""
+    """Handle `sys/health`: report this node's state with status codes that a load balancer can override."""
     if head.method not in {"GET", "HEAD"}:
         raise WireError(405, verbs=["GET", "HEAD"])
     fields = read_query(query)
@@ -49,7 +49,7 @@ def health(core: "Core", head: Head, query: str) -> Answer:
     elif state["sealed"]:
         status = codes["sealedcode"]
     elif state.get("audit_failing") or state.get("reads_failing"):
-        status = codes["sealedcode"]  # it is of as little use to clients
+        status = codes["sealedcode"]  # to clients, it is as unusable as a sealed node
     elif state["standby"] and not standby_is_fine:
         status = codes["standbycode"]
     else:
@@ -75,30 +75,30 @@ def _flag(fields: dict[str, Any], name: str) -> bool:
 
 
 def leader(core: "Core", head: Head, _query: str) -> Answer:
-    """`sys/leader`: who is active."""
+    """Handle `sys/leader`: report the active node."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
     return of_json(core.leader())
 
 
 def is_here(caller: str, own: object) -> bool:
-    """True if a caller is on this machine. `own` is this end of the connection, as sockets name it."""
-    own_address = own[0] if isinstance(own, tuple) else caller  # a Unix socket is on this machine
+    """Return whether the client is on this machine. `own` is the connection's local socket address."""
+    own_address = own[0] if isinstance(own, tuple) else caller  # a Unix socket is always local
     return not caller or caller == own_address or is_within(caller, _LOOPBACK)
 
 
 def require_here(core: "Core", *, is_here: bool) -> None:
-    """Raise WireError 403 if somebody on another machine would have a node without keys join a cluster.
+    """Raise WireError 403 if a remote client requests that an uninitialized node join a cluster.
 
-    Such a node knows nobody's token, and asks the address that it is given: strangers would learn from its answer what
-    there is in its network.
+    Such a node cannot check tokens, and it connects to whatever address it is given. An unauthenticated client could
+    use the responses to probe its network (SSRF).
     """
     if not is_here and not core.keeper.is_initialized:
         raise WireError(403, "a node joins when told so on its own machine, or by retry_join in its configuration")
 
 
 async def join(core: "Core", head: Head, body: bytes) -> Answer:
-    """`sys/storage/raft/join`: let this node, which has no keys yet, become a member of a cluster."""
+    """Handle `sys/storage/raft/join`: join this uninitialized node to a cluster."""
     if head.method not in {"POST", "PUT"}:
         raise WireError(405, verbs=["POST", "PUT"])
     joining = core.cluster.joining
@@ -110,9 +110,9 @@ async def join(core: "Core", head: Head, body: bytes) -> Answer:
 
 
 async def ceremony(core: "Core", head: Head, body: bytes, path: str, remote: tuple[str, int]) -> Answer:
-    """What is answered sealed or not: initialisation, unsealing, and joining a cluster.
+    """Handle the endpoints that work while sealed: initialization, unsealing and joining a cluster.
 
-    Audit devices are known once the node is open, so of all shares the one that opened it leaves a record.
+    Audit devices are available only after unsealing, so only the request with the final unseal key is audited.
     """
     if path == JOIN:
         return await join(core, head, body)
@@ -128,19 +128,19 @@ async def ceremony(core: "Core", head: Head, body: bytes, path: str, remote: tup
 
 
 def refused(_core: "Core", _head: Head, _query: str) -> Answer:
-    """A ceremony that is not open to everybody here."""
+    """Reject an unauthenticated rekey or root generation endpoint that this listener disables."""
     raise WireError(405, "1 error occurred:\n\t* unsupported operation\n\n")
 
 
 def in_flight(core: "Core", head: Head, _query: str) -> Answer:
-    """`sys/in-flight-req` where the listener shows it to everybody."""
+    """Handle `sys/in-flight-req` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
     return of_json(core.traffic.in_flight())
 
 
 def metrics(core: "Core", head: Head, query: str) -> Answer:
-    """`sys/metrics` where the listener shows it to everybody."""
+    """Handle `sys/metrics` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
     wanted = read_query(query).get("format", "")
@@ -150,7 +150,7 @@ def metrics(core: "Core", head: Head, query: str) -> Answer:
 Local = Callable[["Core", Head, str], Answer]
 
 ALWAYS: Final[dict[str, Local]] = {"sys/health": health, "sys/leader": leader}
-"""Answered by every node for itself, at once."""
+"""Endpoints that every node serves itself, synchronously."""
 
 JOIN: Final = "sys/storage/raft/join"
 STAYS: Final = (

@@ -1,4 +1,4 @@
-"""The bytes that a client has sent, cut into messages. No I/O, no clock."""
+"""Split a client's byte stream into HTTP messages. No I/O, no clock."""
 
 from typing import Final
 
@@ -9,11 +9,11 @@ from strongroom_node.http.settings import HEADERS_MAX
 from strongroom_node.http.upload import Incoming, is_upload
 
 _CHUNKED_BYTES_PER_TURN: Final = 8 << 10
-"""Of a body in chunks: some 1,400 chunks at most, each of which costs 1 to 1.5 us, before others have their turn."""
+"""Chunked bytes parsed before yielding to other connections: at most about 1,400 chunks at 1 to 1.5 us each."""
 
 
 class Messages:
-    """What has arrived on one connection and was not answered yet."""
+    """The receive buffer of one connection and the message being parsed from it."""
 
     __slots__ = (
         "_at",
@@ -33,35 +33,35 @@ class Messages:
         self._buffer = b""
         self._at = 0
         self.waiting = 0
-        """Bytes that nobody has taken yet."""
+        """Number of buffered bytes that have not been consumed."""
         self._reading: SizedBody | ChunkedBody = SizedBody(0)
         self.head: Head | None = None
-        """The head of a message whose body is arriving."""
+        """The head of the message whose body is being received."""
         self.body: bytes | None = b""
-        """The body of the message that `read` gave last; None for an upload, whose body others take by `feed`."""
+        """The body of the message that `read` last returned. None for an upload, which is consumed through `feed`."""
         self.kept = 0
-        """Bytes of the body that is arriving."""
+        """Number of bytes received of the current body."""
         self.has_begun = False
-        """After `read` gave nothing: whether a part of a head is there, or an empty line before one."""
+        """After `read` returned None: whether part of a head, or an empty line before one, has arrived."""
         self.wants_invitation = False
-        """Whether the client sends the body when it is asked to, and has not begun."""
+        """Whether the client is waiting for `100 Continue` and has not started sending the body."""
 
     def add(self, data: bytes) -> None:
-        """Take what has arrived."""
+        """Append received bytes to the buffer."""
         self._buffer = self._buffer[self._at :] + data if self.waiting else data
         self._at, self.waiting = 0, len(self._buffer)
 
     def clear(self) -> bytes:
-        """Forget everything. The bytes that nobody had taken."""
+        """Reset the buffer and return the unconsumed bytes."""
         rest, self._buffer, self._at = self._buffer[self._at :], b"", 0
         self.head, self.kept, self.waiting = None, 0, 0
         return rest
 
     def read(self, head_bytes_max: int, body_bytes_max: int) -> Head | None:
-        """The next message, once it is whole or turns out to be an upload; its body is `body`.
+        """Return the next message's head once the message is complete or is an upload. Its body is in `body`.
 
-        None if more has to arrive; or, if bytes are `waiting`, if other connections should have their turn first.
-        Raises WireError for what is malformed or too large; then nobody knows where the next message begins.
+        Return None if more data is needed or, when `waiting` is nonzero, to yield to other connections. Raises
+        WireError for a malformed or oversized message, after which the start of the next message is unknown.
         """
         head = self.head
         if head is None:
@@ -85,7 +85,7 @@ class Messages:
         return head
 
     def feed(self, body: SizedBody | ChunkedBody | Incoming, *, is_chunked: bool) -> bool:
-        """Give a body its part, or as much as there is time for. True if it is whole."""
+        """Feed buffered bytes to a body, up to the limit for one turn. Return whether the body is complete."""
         buffer, at = self._buffer, self._at
         stop = at + _CHUNKED_BYTES_PER_TURN
         if is_chunked and stop < len(buffer):

@@ -1,7 +1,7 @@
-"""Sends all answers that are ready in one turn of the event loop together.
+"""Batch the writes of all responses that become ready in one event loop iteration.
 
-Each write wakes the process that reads it. On a machine that both share, it often runs before the next answer is made,
-and changing back and forth between them costs more than most answers do.
+Each write wakes the reading process. If it shares the machine, it often runs before the next response is ready, and
+these context switches cost more than most responses do.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Outbox:
-    """Connections that have an answer to send. While answers come one by one, each is sent at once."""
+    """The connections with a response to send. While responses come one at a time, each is sent immediately."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -21,9 +21,9 @@ class Outbox:
         self._sent_at = 0.0
 
     def add(self, connection: "Connection") -> None:
-        """Have `connection.flush` called now or soon."""
+        """Call `connection.flush` now or in the next loop iteration."""
         if self._is_alone and not self._waiting:
-            # The loop's time stands still during a turn: at the same time there may be another answer in this one.
+            # The loop's clock is constant within an iteration, so an equal time may mean a second response in it.
             now = self._loop.time()
             if now != self._sent_at:
                 self._sent_at = now

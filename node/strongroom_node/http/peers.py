@@ -1,4 +1,4 @@
-"""Answers what other nodes send: their clients' requests, ceremonies and echoes. What leaves is what a client gets."""
+"""Handle messages from other nodes: forwarded requests, ceremonies and echoes. Responses are as a client gets them."""
 
 from typing import TYPE_CHECKING, Any, Final
 
@@ -37,16 +37,16 @@ _ID_LENGTH_MAX: Final = 64
 
 
 class PeerRequests:
-    """The active node's side of forwarding, over a core that has a cluster."""
+    """The active node's side of request forwarding, for a core that belongs to a cluster."""
 
     def __init__(self, core: "Core") -> None:
         self._core = core
 
     async def __call__(self, forwarded: Forwarded) -> Reply:
-        """Answer.
+        """Handle a forwarded message.
 
-        Raises ForwardRefused if this node did nothing because it is not active; ForwardUnknown if it does not know
-        whether it did, and the other node can find out.
+        Raises ForwardRefused if this node is not active and did nothing. Raises ForwardUnknown if the outcome is
+        unknown here and the forwarding node can find it in the log.
         """
         core = self._core
         peers, gateway = core.cluster.peers, core.cluster.gateway
@@ -72,7 +72,7 @@ class PeerRequests:
             raise
         except WireInvalid as error:
             answer = answer_to(BadRequest(str(error)))
-        except Exception as error:  # noqa: BLE001 -- the edge: whatever happened inside becomes an answer
+        except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
             answer = answer_to(error)
         return encode_answer(answer, index)
 
@@ -101,7 +101,7 @@ class PeerRequests:
                 raise BadRequest("a request of no known kind was forwarded")
 
     async def _ceremony(self, payload: bytes) -> Answer:
-        """What nodes of the first release send, which keep from us who asks."""
+        """Handle a ceremony step in the first release's format, which does not identify the client."""
         try:
             method, path, fields = msgspec.msgpack.decode(payload, type=tuple[str, str, dict[str, Any] | None])
         except msgspec.DecodeError as error:
@@ -114,7 +114,7 @@ class PeerRequests:
 
 
 def _lead(told: str, request_id: str) -> int:
-    """The term in which a request may write. Its id becomes a part of a key then. Raises WireInvalid."""
+    """Parse the term in which a request may write, and limit its ID, which then goes into a key. Raises WireInvalid."""
     if not (told.isascii() and told.isdigit() and len(told) <= _DIGITS_MAX and len(request_id) <= _ID_LENGTH_MAX):
         raise WireInvalid("a forwarded request has a wrong lead or id")
     return int(told)

@@ -1,4 +1,4 @@
-"""The PROXY protocol, versions 1 and 2 (pure).
+"""A parser for the PROXY protocol, versions 1 and 2. No I/O.
 
 Source: https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt
 """
@@ -16,17 +16,18 @@ _TCP4, _TCP6 = 0x11, 0x21
 
 
 class ProxyHeaderInvalid(ValueError):
-    """The connection does not begin as the protocol says."""
+    """The PROXY header is malformed."""
 
 
 class NoProxyHeader(Exception):
-    """The connection begins with something else: no header at all."""
+    """The connection does not start with a PROXY header."""
 
 
 def read_header(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
-    """Source address (None: the peer speaks for itself) and length of the header; None if more bytes are needed.
+    """Return the source address and the header's length, or None if more bytes are needed.
 
-    Raises NoProxyHeader when the bytes cannot become a header, ProxyHeaderInvalid when they are a broken one.
+    The address is None if the header names no client, as on a proxy's own connection. Raises NoProxyHeader if the bytes
+    cannot be the start of a header, and ProxyHeaderInvalid if the header is malformed.
     """
     if data[: len(V2_START)] == V2_START[: len(data)]:
         return _read_v2(data) if len(data) >= _V2_HEAD_BYTES else None

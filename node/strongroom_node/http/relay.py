@@ -1,4 +1,4 @@
-"""Passes the bytes of a connection to another process of this node and back, unchanged."""
+"""Relay a connection's bytes, unchanged, to and from another process of this node."""
 
 import asyncio
 import socket
@@ -11,12 +11,12 @@ if TYPE_CHECKING:
 
 
 class _End(asyncio.Protocol):
-    """One of two transports that carry the same connection. It is read as fast as the other one is."""
+    """One of the relay's two transports. It is read only as fast as the other one can be written."""
 
     def __init__(self, transport: Any = None) -> None:
         self.transport = transport
         self.is_done = asyncio.Event()
-        """Set when this end sends nothing more."""
+        """Set when this side has finished sending."""
         self.ended = asyncio.Event()
         self.other: _End
 
@@ -27,7 +27,7 @@ class _End(asyncio.Protocol):
         self.other.transport.write(data)
 
     def eof_received(self) -> bool:
-        """Bytes still go the other way, unless TLS ends both directions. The second end closes both transports."""
+        """Propagate a half-close. With TLS, or once both sides have sent EOF, close both transports."""
         self.is_done.set()
         other = self.other.transport
         if self.other.is_done.is_set() or not other.can_write_eof():
@@ -52,7 +52,7 @@ class _End(asyncio.Protocol):
 
 
 class _Client(_End):
-    """The client's end. The listener cuts off a client that reads nothing, as on every connection."""
+    """The client's side. As on any connection, the listener aborts a client that stops reading."""
 
     def __init__(self, connection: "Connection") -> None:
         super().__init__(connection.transport)
@@ -69,19 +69,19 @@ class _Client(_End):
 
 
 async def relay(connection: "Connection", arrived: bytes, inner: socket.socket) -> None:
-    """Pass everything through `inner` until both sides have ended. `arrived` is what had come already."""
+    """Relay the connection through `inner` until both sides have closed. `arrived` holds the bytes already received."""
     near, far = _Client(connection), _End()
     near.other, far.other = far, near
     connection.deadline = 0.0
     try:
         await asyncio.get_running_loop().create_unix_connection(lambda: far, sock=inner)
         if connection.transport.is_closing():
-            return  # the client has hung up, which `near` would never hear
+            return  # the client has disconnected, and `near` would never be notified
         far.transport.write(arrived)
         connection.transport.set_protocol(near)
         connection.transport.resume_reading()
         await far.is_done.wait()
-        connection.pause_writing()  # the client has its time to take the rest, and to hang up
+        connection.pause_writing()  # start the write timeout for the client to read the rest and close
         await far.ended.wait()
         await near.ended.wait()
     finally:
@@ -92,7 +92,7 @@ async def relay(connection: "Connection", arrived: bytes, inner: socket.socket) 
 
 
 def message_bytes(head: Head, body: bytes | None) -> bytes:
-    """A message as it may have been sent. Without a `body` its head alone: the rest follows as it arrives."""
+    """Serialize a parsed request. If `body` is None, return only the head; the body is relayed as it arrives."""
     version = "1.1" if head.knows_chunks else "1.0"
     lines = [
         f"{head.method} {head.target} HTTP/{version}",

@@ -1,4 +1,4 @@
-"""The way from a message to its answer: what the node says of itself, and requests for the core."""
+"""Route an HTTP request to a local status endpoint or to the core, and build its response."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine
@@ -31,19 +31,19 @@ _METRICS: Final = "sys/metrics"
 
 
 class Responder(ABC):
-    """Answers the messages of one listener.
+    """Handles the requests of one listener.
 
-    Each process of a node has a kind of its own, which knows who says what the node says of itself.
+    Each kind of node process has its own subclass, which decides where the local endpoints are served.
     """
 
     def __init__(self, handle: Run, parts: Parts, settings: ListenerSettings) -> None:
-        """`handle` answers a request."""
+        """Create a responder that passes API requests to `handle`."""
         self.handle = handle
         self.parts = parts
         self.apply(settings)
 
     def apply(self, settings: ListenerSettings) -> None:
-        """Use other settings from the next message on."""
+        """Apply new settings from the next request on."""
         self.settings = settings
         self.local: dict[str, local.Local] = {} if settings.metrics_only else dict(local.ALWAYS)
         if settings.metrics_unauthenticated and not settings.metrics_disallowed:
@@ -58,9 +58,9 @@ class Responder(ABC):
     def begin(
         self, head: Head, body: bytes, connection: "Connection", upload: Incoming | None = None
     ) -> Answer | Coroutine[Any, Any, Answer]:
-        """The answer to a message, or the work that makes it where something may have to be waited for.
+        """Return the response to a request, or a coroutine that produces it if it may have to wait.
 
-        Neither raises an expected error. `upload` is a body that is still to come.
+        Expected errors become responses in both cases. `upload` is a body that has yet to be received.
         """
         cors: Decision | None = None
         path = ""
@@ -75,7 +75,7 @@ class Responder(ABC):
             if cors is not None and cors.preflight is not None:
                 return cors.preflight
             made = self._route(head, body, path, query, remote, connection, upload)
-        except Exception as error:  # noqa: BLE001 -- the edge: whatever happened inside becomes an answer
+        except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
             made = answer_to(error)
         if not isinstance(made, Answer):
             return made if cors is None else _across(made, cors)
@@ -129,9 +129,9 @@ class Responder(ABC):
         *,
         is_here: bool = True,
     ) -> Answer | Coroutine[Any, Any, Answer]:
-        """This node's description of itself, or a step of a ceremony that opens it. `path` is one of those.
+        """Handle a local status endpoint or an init, unseal or join request. `path` must be one of these.
 
-        `is_here` is false if somebody on another machine asks this node to join a cluster.
+        `is_here` is false for a join request from another machine.
         """
 
     async def _ask(self, request: Request, target: str) -> Answer:
@@ -148,7 +148,7 @@ class Responder(ABC):
 
 
 class CoreResponder(Responder):
-    """Answers from a core, in the process that has the whole node."""
+    """The responder of the core process, which holds the entire node."""
 
     def __init__(self, core: "Core", settings: ListenerSettings) -> None:
         super().__init__(core.traffic.handle, core.parts, settings)
@@ -164,7 +164,7 @@ class CoreResponder(Responder):
         *,
         is_here: bool = True,
     ) -> Answer | Coroutine[Any, Any, Answer]:
-        """Answer from the core. Raises WireError."""
+        """Handle a local endpoint with the core. Raises WireError."""
         if path == local.JOIN:
             local.require_here(self.core, is_here=is_here)
         answers = self.local.get(path)

@@ -1,4 +1,4 @@
-"""Settings of one listener: addresses, limits, time-outs, trust. Frozen; made from the configuration."""
+"""A listener's frozen settings, built from the configuration: addresses, limits, timeouts and trust."""
 
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network, IPv6Network
@@ -7,11 +7,11 @@ from pathlib import Path
 Network = IPv4Network | IPv6Network
 
 REQUEST_BYTES_MAX = 32 << 20
-"""Vault's default for a body."""
+"""Vault's default `max_request_size`."""
 
 REQUEST_SECONDS_MAX = 90.0
 HEAD_BYTES_MAX = 80 << 10
-"""Request line and headers together. Go allows 1 MiB. The answer to a line of 64 KiB still names its fault."""
+"""Limit on the request line and headers together. Go allows 1 MiB. A 64 KiB line still gets a specific error."""
 
 HEADERS_MAX = 128
 CONNECTIONS_MAX = 8192
@@ -19,10 +19,10 @@ CONNECTIONS_MAX = 8192
 
 @dataclass(frozen=True, slots=True)
 class JSONLimits:
-    """Limits of one decoded body. Values are counts, except the longest string, in bytes; 0 means no bound.
+    """Limits on a JSON body. All values are counts; 0 disables the limit on strings or entries.
 
-    Depth is that of Vault's own later limits. The others are wide enough for a transit batch of ten thousand items
-    and keep what a 32 MiB body can become in memory below about ten times its size.
+    The depth matches the limit in recent Vault versions. The other limits allow a transit batch of ten thousand items,
+    and keep a decoded 32 MiB body below about ten times that size in memory.
     """
 
     depth: int = 300
@@ -32,10 +32,10 @@ class JSONLimits:
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """Seconds; 0 means none.
+    """Timeouts in seconds; 0 means no timeout.
 
-    `head` runs from the first moment of a connection, later from the first byte of a message; `body` from the end of
-    the head.
+    `head` starts when the connection opens, and for later requests at their first byte. `body` starts at the end of the
+    head.
     """
 
     head: float = 10.0
@@ -45,12 +45,12 @@ class Timeouts:
     proxy_header: float = 10.0
     tls_handshake: float = 10.0
     sweep: float = 1.0
-    """How often open connections are looked at; every other value is kept to within this."""
+    """Interval between deadline checks, and therefore the precision of the other timeouts."""
 
 
 @dataclass(frozen=True, slots=True)
 class TLSSettings:
-    """Files and rules of a listener's TLS. Versions are `tls10` to `tls13`, as in Vault."""
+    """A listener's TLS files and options. Versions are `tls10` to `tls13`, as in Vault."""
 
     certificate: Path
     key: Path
@@ -64,7 +64,7 @@ class TLSSettings:
 
 @dataclass(frozen=True, slots=True)
 class ForwardedFor:
-    """Proxies whose `X-Forwarded-For` is believed. Without networks the header means nothing."""
+    """The proxies whose `X-Forwarded-For` header is trusted. Without any networks, the header is ignored."""
 
     authorized: tuple[Network, ...] = ()
     hop_skips: int = 0
@@ -74,7 +74,7 @@ class ForwardedFor:
 
 @dataclass(frozen=True, slots=True)
 class ProxyProtocol:
-    """`behavior` is `use_always`, `allow_authorized` or `deny_unauthorized`."""
+    """PROXY protocol settings. `behavior` is `use_always`, `allow_authorized` or `deny_unauthorized`."""
 
     behavior: str
     authorized: tuple[Network, ...] = ()
@@ -82,7 +82,7 @@ class ProxyProtocol:
 
 @dataclass(frozen=True, slots=True)
 class ListenerSettings:
-    """One listener. `path` makes it a Unix socket, else `host` and `port` are bound (port 0: any)."""
+    """One listener. It binds a Unix socket if `path` is set, otherwise `host` and `port` (0 picks a free port)."""
 
     host: str = "127.0.0.1"
     port: int = 8200
@@ -96,13 +96,13 @@ class ListenerSettings:
     timeouts: Timeouts = field(default_factory=Timeouts)
     json_limits: JSONLimits = field(default_factory=JSONLimits)
     request_bytes_max: int = REQUEST_BYTES_MAX
-    """0 or less: no bound."""
+    """0 or less means no limit."""
     request_seconds_max: float = REQUEST_SECONDS_MAX
     head_bytes_max: int = HEAD_BYTES_MAX
     connections_max: int = CONNECTIONS_MAX
     requires_request_header: bool = False
     custom_headers: dict[str, dict[str, str]] = field(default_factory=dict)
-    """By `default`, `2xx` or `404`: header names to values."""
+    """Header names and values, keyed by `default`, a status class such as `2xx`, or a status such as `404`."""
     cors: "CORSSettings | None" = None
     """Replaces `sys/config/cors` for this listener."""
     metrics_unauthenticated: bool = False
@@ -113,19 +113,19 @@ class ListenerSettings:
     rekey_disabled: bool = False
     generate_root_disabled: bool = False
     hostname: str = ""
-    """Sent as `X-Vault-Hostname` with every answer, unless empty."""
+    """Sent as `X-Vault-Hostname` with every response, unless empty."""
     raft_node_id: str = ""
-    """Sent as `X-Vault-Raft-Node-ID` with every answer, unless empty."""
+    """Sent as `X-Vault-Raft-Node-ID` with every response, unless empty."""
 
     @property
     def label(self) -> str:
-        """For the start banner and logs."""
+        """Return the address for the startup banner and logs."""
         return f"unix:{self.path}" if self.path is not None else f"{self.host}:{self.port}"
 
 
 @dataclass(frozen=True, slots=True)
 class CORSSettings:
-    """Which web pages may call the API."""
+    """The origins from which browsers may call the API."""
 
     allowed_origins: tuple[str, ...] = ()
     allowed_headers: tuple[str, ...] = ()

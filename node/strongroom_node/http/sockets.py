@@ -1,4 +1,4 @@
-"""Bound sockets of listeners: TCP for the accept loop behind proxies, and Unix sockets with an owner and a mode."""
+"""Listening sockets: TCP sockets for the accept loop, and Unix sockets with an owner and a mode."""
 
 import contextlib
 import errno
@@ -17,16 +17,17 @@ from strongroom_node.http.settings import ListenerSettings
 BACKLOG: Final = 1024
 _MODE: Final = 0o600
 _PORT_ATTEMPTS: Final = 8
-"""A port that the system chose for one address may be taken on the next."""
+"""An ephemeral port chosen for one address may be in use on the next."""
 
 
 def bind_tcp(host: str, port: int) -> list[socket.socket]:
-    """Listening TCP sockets that do not block: one for each address of the host, all with one port.
+    """Bind a non-blocking, listening TCP socket to each address of the host, all on the same port.
 
-    No host, and `::` as in Go, stand for every address of both families, if the system has both. They get a socket
-    each, so that IPv4 clients keep their addresses as they are. Raises OSError with the address as its `filename`.
+    An empty host, or `::` as in Go, means all addresses of both families that the system supports. Each family gets its
+    own socket, so that IPv4 clients do not appear with mapped addresses. Raises OSError with the address as its
+    `filename`.
     """
-    hosts = ("0.0.0.0", "::") if host in ("", "::") else (host,)  # noqa: S104 -- what was asked for
+    hosts = ("0.0.0.0", "::") if host in ("", "::") else (host,)  # noqa: S104 -- as configured
     found = [
         (info[0], info[4])
         for each in hosts
@@ -39,7 +40,7 @@ def bind_tcp(host: str, port: int) -> list[socket.socket]:
 
 
 def _bind_each(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int) -> list[socket.socket]:
-    """Bind those that this system has; the port of the first is that of all. Raises OSError."""
+    """Bind the addresses that this system has, all on the first one's port. Raises OSError."""
     bound: list[socket.socket] = []
     absent: OSError | None = None
     with ExitStack() as undo:
@@ -67,12 +68,12 @@ def _ready(bound: socket.socket) -> socket.socket:
 
 
 def share(descriptor: int) -> socket.socket:
-    """The same socket once more, for whoever goes on when its first owner has closed it."""
+    """Duplicate a socket, so that it stays usable after its original owner closes it."""
     return _ready(socket.socket(fileno=os.dup(descriptor)))
 
 
 class UnixSocket:
-    """A bound Unix socket and its file. Raises OSError: also where a server still answers at the path."""
+    """A bound Unix socket and its file. Raises OSError, including when a server is still listening at the path."""
 
     def __init__(self, path: Path, settings: ListenerSettings) -> None:
         self.path = path
@@ -96,7 +97,7 @@ class UnixSocket:
             raise
 
     def remove(self) -> None:
-        """Take the file away, unless another server has put its own there."""
+        """Delete the socket file, unless another server has replaced it."""
         try:
             if self.path.lstat().st_ino == self._inode:
                 self.path.unlink()
@@ -105,7 +106,7 @@ class UnixSocket:
 
 
 def _remove_stale(path: Path) -> None:
-    """Take away the socket file of a server that is gone; a file of any other kind is left for `bind` to refuse."""
+    """Delete the socket file of a server that has exited. Any other file is left for `bind` to fail on."""
     try:
         if not stat.S_ISSOCK(path.lstat().st_mode):
             return
@@ -124,7 +125,7 @@ def _remove_stale(path: Path) -> None:
 
 
 def _user(name: str) -> int:
-    """A user's number, by name or number; -1, which leaves the owner, without one. Raises OSError."""
+    """Resolve a user name or number to a UID. An empty name gives -1, which keeps the owner. Raises OSError."""
     if not name or name.isdigit():
         return int(name or -1)
     try:
@@ -134,7 +135,7 @@ def _user(name: str) -> int:
 
 
 def _group(name: str) -> int:
-    """The same for a group."""
+    """Resolve a group name or number to a GID. An empty name gives -1, which keeps the group. Raises OSError."""
     if not name or name.isdigit():
         return int(name or -1)
     try:

@@ -1,10 +1,10 @@
-"""The protocol of one client connection as a table: what may follow what. No I/O.
+"""The state machine of a client connection, as a transition table. No I/O.
 
-HTTP/1.1 with pipelining: messages are answered one at a time, in order. A body of any size (an upload) is the only one
-that still arrives while its answer is being made.
+The protocol is HTTP/1.1 with pipelining: requests are handled one at a time, in order. An upload, whose size is
+unlimited, is the only body that is still being received while its request is handled.
 
-Each event below is a line of the table: it says which state follows which. What a line leaves out cannot happen. A
-lookup that fails is a fault of ours, and ends the connection.
+Each event below maps a state to its successor. A missing transition cannot occur; a failed lookup is a bug in this
+server and closes the connection.
 """
 
 from enum import IntEnum
@@ -12,43 +12,43 @@ from typing import Final
 
 
 class State(IntEnum):
-    """Where a connection stands. From `PASSED` on it takes no further message."""
+    """The state of a connection. From `PASSED` on, it accepts no further requests."""
 
     HEAD = 0
-    """Between two messages, or a head is arriving."""
+    """Between requests, or receiving a head."""
     BODY = 1
-    """A head was read, its body is arriving."""
+    """The head is parsed and the body is being received."""
     ANSWERING = 2
-    """A whole message is being answered."""
+    """A complete request is being handled."""
     UPLOADING = 3
-    """A message is being answered while its body arrives."""
+    """A request is being handled while its body is received."""
     ANSWERED = 4
-    """The answer has been written; the task that made it ends before the next message is begun."""
+    """The response is written. Its task must finish before the next request starts."""
     PASSED = 5
-    """Another process reads and writes this connection; here its bytes are only passed on."""
+    """Another process serves this connection; this one only relays its bytes."""
     REFUSED = 6
-    """The last answer has been written. What the client still sends is read and thrown away for a while."""
+    """The final response is written. Further input is read and discarded for a while."""
     CLOSING = 7
-    """Nothing is read any more. What has been written may still be on its way to the client."""
+    """Reading has stopped. Written data may still be in transit to the client."""
     GONE = 8
-    """The connection is lost. A request that it sent may still be under way."""
+    """The connection is lost. One of its requests may still be in flight."""
 
 
 HEAD, BODY, ANSWERING, UPLOADING, ANSWERED, PASSED, REFUSED, CLOSING, GONE = State
 
 Event = dict[State, State]
 
-# A message, from its head to its answer.
+# A request, from its head to its response.
 BODY_EXPECTED: Final[Event] = {HEAD: BODY}
 BEGUN: Final[Event] = {HEAD: ANSWERING, BODY: ANSWERING, PASSED: PASSED}
-SENT: Final[Event] = {HEAD: HEAD, BODY: HEAD, ANSWERING: ANSWERED}  # without `BEGUN` if it was known at once
+SENT: Final[Event] = {HEAD: HEAD, BODY: HEAD, ANSWERING: ANSWERED}  # a synchronous response skips `BEGUN`
 TASK_ENDED: Final[Event] = {ANSWERED: HEAD}
 
-# An upload. `SENT` leaves it out: the rest of its body would be read as the next message.
+# An upload. `SENT` has no transition for it, because the rest of its body would be parsed as the next request.
 UPLOAD_BEGUN: Final[Event] = {HEAD: UPLOADING}
 UPLOAD_READ: Final[Event] = {UPLOADING: ANSWERING}
 
-# Ends. After what cannot be read as a message nobody knows where the next one begins.
+# Termination. After a malformed request, the start of the next one is unknown.
 REST_REFUSED: Final[Event] = {HEAD: REFUSED, BODY: REFUSED, UPLOADING: REFUSED}
 PASSED_ON: Final[Event] = {HEAD: PASSED, BODY: PASSED}
 CLOSED: Final[Event] = {state: GONE if state is GONE else CLOSING for state in State}

@@ -1,4 +1,4 @@
-"""Answers that are made while they are sent: chunked, as fast as the client takes them, cut off if they break."""
+"""Streaming responses: chunked, produced as fast as the client reads, and aborted on failure."""
 
 import socket
 import struct
@@ -16,18 +16,18 @@ if TYPE_CHECKING:
     from strongroom_node.http.listener import Listener
 
 MAKING_SECONDS_MAX: Final = 120.0
-"""For one piece to be made: far more than a busy disk takes to read it."""
+"""Timeout for producing one chunk: far longer than a busy disk takes to read it."""
 
 _NO_LINGER: Final = struct.pack("ii", 1, 0)
 _LAST_CHUNK: Final = b"0\r\n\r\n"
 
 
 class _ClientGone(Exception):
-    """Nobody takes the rest any more."""
+    """The client disconnected during the response."""
 
 
 async def begun(stream: Stream, headers: Mapping[str, str]) -> Answer:
-    """The answer with its first piece: what goes wrong until then is still answered like any failure."""
+    """Build a streaming response with its first chunk, so that an early failure still gets a normal error response."""
     pieces = aiter(stream.pieces)
     try:
         first = await anext(pieces, b"")
@@ -38,7 +38,7 @@ async def begun(stream: Stream, headers: Mapping[str, str]) -> Answer:
 
 
 class _Rest:
-    """The pieces after the first."""
+    """The chunks after the first."""
 
     def __init__(self, whole: Pieces, rest: AsyncIterator[bytes]) -> None:
         self._whole, self._rest = whole, rest
@@ -53,9 +53,9 @@ class _Rest:
 async def send(
     connection: "Connection", head: Head, answer: Answer, pieces: Pieces, listener: "Listener", *, closes: bool
 ) -> bool:
-    """Write a begun answer to its end; False if its client has gone. Raises whatever broke it.
+    """Write a streaming response to its end. Return False if the client disconnected, and reraise other errors.
 
-    The connection is cut off then, so that the client notices that the answer is not whole.
+    On failure the connection is reset, so that the client can tell that the response is incomplete.
     """
     try:
         await _write(connection, head, answer, pieces, listener, closes=closes)
@@ -71,7 +71,7 @@ async def send(
 async def _write(
     connection: "Connection", head: Head, answer: Answer, pieces: Pieces, listener: "Listener", *, closes: bool
 ) -> None:
-    """At most a few pieces are in memory: the next one is asked for when the client has taken what was written."""
+    """Write the chunks, requesting each only once the client has caught up, so that few are held in memory."""
     chunked = head.knows_chunks
     framing = b"Transfer-Encoding: chunked\r\n\r\n" if chunked else b"\r\n"
     transport, loop = connection.transport, listener.loop
@@ -110,7 +110,7 @@ def _require_client(connection: "Connection") -> None:
 
 
 def _reset(transport: Any) -> None:
-    """End with a reset: to a client of HTTP/1.0 an ordinary end would mean that it has everything."""
+    """Abort with a TCP reset, because an HTTP/1.0 client would take a normal close as the end of the body."""
     handle = transport.get_extra_info("socket")
     if handle is not None and handle.family != socket.AF_UNIX:
         handle.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)

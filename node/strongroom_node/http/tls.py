@@ -1,4 +1,4 @@
-"""TLS of a listener, with certificates that may be read anew while it runs."""
+"""A listener's TLS configuration, with certificates that can be reloaded at runtime."""
 
 import ssl
 from pathlib import Path
@@ -21,23 +21,23 @@ _VERSIONS: Final = {
 
 
 class TLSInvalid(ValueError):
-    """The files or rules of a listener's TLS do not work; the message says which."""
+    """A listener's TLS files or options are unusable. The message names the cause."""
 
 
 class ServerContext(ssl.SSLContext):
-    """What a listener is given once and for all; every handshake goes on with `current`, the newest certificates.
+    """The listener's permanent context. Every handshake switches to `current`, which has the latest certificates.
 
-    Loading into a context that is in use would not do: OpenSSL keeps one certificate for each kind of key, so a
-    replaced RSA certificate would still be shown to some clients after an EC one was read.
+    Reloading into a context in use would not work. OpenSSL keeps one certificate per key type, so some clients would
+    still get a replaced RSA certificate after an EC certificate was loaded.
     """
 
     current: ssl.SSLContext
     life: tuple[float, float] | None
-    """When the certificate begins and ends, in Unix seconds; None if it does not say so in a way that can be read."""
+    """The certificate's `not_before` and `not_after` in Unix seconds, or None if they cannot be parsed."""
 
 
 def make_context(settings: TLSSettings) -> ServerContext:
-    """A server context. Raises TLSInvalid naming the file or setting at fault."""
+    """Create a server context. Raises TLSInvalid naming the offending file or setting."""
     context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
     _set_up(context, settings)
     context.current = context
@@ -47,7 +47,7 @@ def make_context(settings: TLSSettings) -> ServerContext:
 
 
 def _go_on_with_current(handshake: ssl.SSLObject, _name: str | None, context: ssl.SSLContext) -> None:
-    """Called within every handshake, whether or not the client names a server."""
+    """Switch to the current context. This SNI callback runs in every handshake, even without a server name."""
     if isinstance(context, ServerContext):
         handshake.context = context.current
 
@@ -92,9 +92,9 @@ def _ask_clients(context: ssl.SSLContext, settings: TLSSettings) -> None:
 
 
 def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
-    """Read certificate, key and client CA; new handshakes use them, open connections keep theirs.
+    """Reload the certificate, key and client CA for new handshakes. Open connections are unaffected.
 
-    `context` is one of `make_context`. Raises TLSInvalid, and then everything stays as it was.
+    `context` must come from `make_context`. Raises TLSInvalid without changing anything.
     """
     if not isinstance(context, ServerContext):
         raise TypeError("only a context of make_context can take up other certificates")
@@ -107,7 +107,7 @@ def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
 def _life_of(certificate: Path) -> tuple[float, float] | None:
     try:
         shown = x509.load_pem_x509_certificate(certificate.read_bytes())
-    except (OSError, ValueError):  # OpenSSL has taken it, which is what counts
+    except (OSError, ValueError):  # OpenSSL accepted the certificate, which is what matters
         return None
     return shown.not_valid_before_utc.timestamp(), shown.not_valid_after_utc.timestamp()
 

@@ -1,4 +1,4 @@
-"""The body of a request, until its token has been checked."""
+"""A request body that stays undecoded until the request's token has been checked."""
 
 import asyncio
 from typing import Any, Final
@@ -33,7 +33,10 @@ class UnreadBody:
         self._limits = limits
 
     def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
-        """True if the body has one of these types. Raises RequestTooLarge for a large one without a valid token."""
+        """Return whether the body has one of `media_types`.
+
+        Raises RequestTooLarge for a large, unauthenticated body.
+        """
         if self._content_type.partition(";")[0].strip().lower() not in media_types:
             return False
         if not is_known and len(self._body) > STRANGER_BYTES_MAX:
@@ -41,7 +44,7 @@ class UnreadBody:
         return True
 
     async def read(self, *, is_known: bool) -> dict[str, Any]:
-        """Its fields. Without a valid token only a small body is decoded. Raises BadRequest or RequestTooLarge."""
+        """Decode the body, which must be small without a valid token. Raises BadRequest or RequestTooLarge."""
         found = read_short_object(self._body, self._limits) if is_known else None
         if found is not None:
             return found
@@ -54,9 +57,10 @@ class UnreadBody:
             raise _refusal(error) from None
 
     async def pass_on(self) -> dict[str, Any]:
-        """The fields of a form; none for a body that the other node reads: an object within its limits, or no JSON.
+        """Prepare the body for forwarding and return the fields to send with it.
 
-        Raises BadRequest or RequestTooLarge.
+        A form is decoded here. A JSON object is only checked against the limits; like a body of another media type, it
+        is left for the other node to read. Raises BadRequest or RequestTooLarge.
         """
         try:
             if is_object(self._body):
@@ -80,5 +84,5 @@ def _refusal(error: WireError) -> RequestError:
 
 
 def leave(body: bytes, content_type: str = "") -> UnreadBody:
-    """The body of a request that another node or process has passed on."""
+    """Wrap the body of a request that another node or process has forwarded."""
     return UnreadBody(body, content_type, LOOKED_AT)

@@ -1,4 +1,4 @@
-"""Bodies of any size, passed on while they arrive, once the sender is known to be allowed."""
+"""Uploads: bodies of unlimited size that are streamed to their handler once the client is authorized."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -10,20 +10,20 @@ from strongroom_node.http.head import Head
 from strongroom_node.http.pace import Pace
 
 PATHS: Final = frozenset({"/v1/sys/storage/raft/snapshot", "/v1/sys/storage/raft/snapshot-force"})
-"""Paths that take a body of any size. Spelled in any other way they are paths like others, with a bounded body."""
+"""The paths that accept a body of any size. Only these exact spellings qualify; others have the normal size limit."""
 
 _METHODS: Final = frozenset({"POST", "PUT"})
 
 
 def is_upload(head: Head) -> bool:
-    """Whether the body of a message is one to be handed on while it arrives."""
+    """Return whether a request's body is streamed to its handler."""
     return head.length != 0 and head.method in _METHODS and head.target.partition("?")[0] in PATHS
 
 
 class Incoming:
-    """One such body. `taken` is called whenever somebody has read a part of it.
+    """An upload in progress. `taken` is called whenever the consumer has read a chunk.
 
-    `invite` is called once, when somebody begins to read, if the client waits to be asked for the body.
+    `invite` is called once, when the consumer starts reading, if the client is waiting for `100 Continue`.
     """
 
     def __init__(self, head: Head, pace: Pace, invite: Callable[[], None], taken: Callable[[], None]) -> None:
@@ -38,11 +38,11 @@ class Incoming:
 
     @property
     def waiting(self) -> int:
-        """Bytes that have come and that nobody has read yet."""
+        """Return the number of bytes received but not yet consumed."""
         return self._framing.size
 
     def feed(self, data: bytes, at: int) -> int | None:
-        """Take the body's part of `data` from `at` on. Where the body ends, None if more is needed."""
+        """Consume body bytes from `data` at offset `at`. Return the body's end offset, or None if it is incomplete."""
         if self._error is not None:
             return None
         before = self._framing.size
@@ -57,13 +57,13 @@ class Incoming:
         return end
 
     def fail(self, error: WireError) -> None:
-        """It does not come whole."""
+        """Fail the upload with `error`, unless it is already complete."""
         if not self.is_whole and self._error is None:
             self._error = error
             self._wake()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        """What arrives. Raises WireError if it does not come whole."""
+        """Yield the chunks as they arrive. Raises WireError if the upload is incomplete."""
         if self._invite is not None:
             self._invite()
             self._invite = None
