@@ -50,7 +50,7 @@ class Acceptor:
         self._tasks: dict[asyncio.Task[None], None] = {}
         """Pending connections, in order of arrival."""
         for one in bound:
-            self._watch(one)
+            self._watch_socket(one)
 
     @property
     def port(self) -> int:
@@ -68,7 +68,7 @@ class Acceptor:
         for bound in self._sockets:
             if bound.fileno() >= 0:
                 self._listener.loop.remove_reader(bound.fileno())
-                self._accept(bound)
+                self._accept_batch(bound)
                 bound.close()
 
     def give_up(self) -> None:
@@ -76,11 +76,11 @@ class Acceptor:
         for task in self._tasks:
             task.cancel()
 
-    def _watch(self, bound: socket.socket) -> None:
+    def _watch_socket(self, bound: socket.socket) -> None:
         if bound.fileno() >= 0:
-            self._listener.loop.add_reader(bound.fileno(), self._accept, bound)
+            self._listener.loop.add_reader(bound.fileno(), self._accept_batch, bound)
 
-    def _accept(self, bound: socket.socket) -> None:
+    def _accept_batch(self, bound: socket.socket) -> None:
         """Accept queued connections, in a limited batch so that other work is not starved."""
         for _ in range(_ACCEPTED_PER_TURN):
             try:
@@ -90,14 +90,14 @@ class Acceptor:
             except OSError as error:  # out of file descriptors: wait until some are released
                 _log.warning("accept failed", error=error.strerror)
                 self._listener.loop.remove_reader(bound.fileno())
-                self._listener.loop.call_later(_PAUSE_SECONDS, self._watch, bound)
+                self._listener.loop.call_later(_PAUSE_SECONDS, self._watch_socket, bound)
                 return
             client.setblocking(False)
-            self._take(client, (str(address[0]), int(address[1])) if isinstance(address, tuple) else ("", 0))
+            self._dispatch_client(client, (str(address[0]), int(address[1])) if isinstance(address, tuple) else ("", 0))
 
-    def _take(self, client: socket.socket, peer: Peer) -> None:
+    def _dispatch_client(self, client: socket.socket, peer: Peer) -> None:
         if self._listener.settings.proxy_protocol is None:
-            if not self._is_dealt(client, peer):
+            if not self._offer_to_worker(client, peer):
                 self.welcome(client, peer)
         elif (trusted := self._listener.trusts_proxy(peer[0])) is None:
             client.close()
@@ -108,7 +108,7 @@ class Acceptor:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
         self._begin(client, peer, self._serve(client, peer, is_inside=is_inside))
 
-    def _is_dealt(self, client: socket.socket, peer: Peer) -> bool:
+    def _offer_to_worker(self, client: socket.socket, peer: Peer) -> bool:
         return self._deal is not None and self._deal(client, peer)
 
     def _begin(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
@@ -117,15 +117,15 @@ class Acceptor:
             silent = next(iter(self._tasks))  # the oldest pending connection
             del self._tasks[silent]
             silent.cancel()
-        task = self._listener.loop.create_task(self._guarded(client, peer, work))
+        task = self._listener.loop.create_task(self._run_or_close(client, peer, work))
         self._tasks[task] = None
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_pending_done)
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _on_pending_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.pop(task, None)
         self._listener.note_end()
 
-    async def _guarded(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
+    async def _run_or_close(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
         try:
             await work
         except (OSError, TimeoutError, ProxyHeaderInvalid) as error:
@@ -142,7 +142,7 @@ class Acceptor:
             source = await self._read(client)
         if source is not None and trusted:
             peer = source
-        if not self._is_dealt(client, peer):
+        if not self._offer_to_worker(client, peer):
             await self._serve(client, peer)
 
     async def _serve(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
@@ -168,7 +168,7 @@ class Acceptor:
         seen = 0
         while True:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, seen + 1)
-            await _readable(loop, client)
+            await _wait_until_readable(loop, client)
             data = client.recv(_PEEK_BYTES, socket.MSG_PEEK)
             if len(data) <= seen:
                 raise ProxyHeaderInvalid("the connection ended")
@@ -184,7 +184,7 @@ class Acceptor:
                 return source
 
 
-async def _readable(loop: asyncio.AbstractEventLoop, client: socket.socket) -> None:
+async def _wait_until_readable(loop: asyncio.AbstractEventLoop, client: socket.socket) -> None:
     ready = asyncio.Event()
     loop.add_reader(client, ready.set)
     try:

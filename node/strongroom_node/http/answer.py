@@ -45,7 +45,7 @@ def of_errors(status: int, messages: tuple[str, ...], headers: Mapping[str, str]
 
 
 @lru_cache(maxsize=512)
-def _start(status: int, content_type: str, lines: str, closes: bool) -> bytes:
+def _format_head_prefix(status: int, content_type: str, lines: str, closes: bool) -> bytes:
     try:
         phrase = HTTPStatus(status).phrase
     except ValueError:
@@ -76,7 +76,7 @@ class DateLine:
 
 def wire_start(answer: Answer, fixed: Fixed, date: bytes, *, closes: bool) -> bytes:
     """Serialize the status line and headers, up to but excluding the header that frames the body."""
-    start = _start(answer.status, answer.content_type, fixed.lines, closes) + date
+    start = _format_head_prefix(answer.status, answer.content_type, fixed.lines, closes) + date
     headers = answer.headers
     if headers:
         chosen = fixed.chosen

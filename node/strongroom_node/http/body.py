@@ -93,7 +93,7 @@ class ChunkedBody:
                 self._state = "data end"
             line_end = data.find(b"\r\n", at)
             if line_end < 0:
-                self._wait(data[at:])
+                self._buffer_partial_line(data[at:])
                 return None
             is_last = self._line(data[at:line_end])
             at = line_end + 2
@@ -109,7 +109,7 @@ class ChunkedBody:
         data, self._data = bytes(self._data), bytearray()
         return data
 
-    def _wait(self, tail: bytes) -> None:
+    def _buffer_partial_line(self, tail: bytes) -> None:
         """Buffer an incomplete line until the rest arrives."""
         bound = _TRAILER_BYTES_MAX if self._state == "trailer" else _CHUNK_LINE_BYTES_MAX
         if len(tail) > bound or b"\n" in tail or (self._state == "data end" and tail not in {b"", b"\r"}):

@@ -54,11 +54,11 @@ def look_at(body: bytes, limits: JSONLimits) -> Iterator[None]:
     Strings are parsed only if a plain count exceeds a limit.
     """
     opened = quotes = commas = escapes = long = 0
-    for piece in _pieces(body, _COUNTED_BYTES):
+    for piece in _split_into_chunks(body, _COUNTED_BYTES):
         opened += count(piece, b"[", limits.depth + 1) + count(piece, b"{", limits.depth + 1)
         quotes += count(piece, b'"', 2 * limits.strings + 1)
         commas += count(piece, b",", limits.entries + 1)
-        long += _long_numbers(piece)
+        long += _count_long_numbers(piece)
         if len(body) > ESCAPES_MAX:
             escapes += count(piece, b"\\", ESCAPES_MAX + 1)
             yield
@@ -71,14 +71,14 @@ def look_at(body: bytes, limits: JSONLimits) -> Iterator[None]:
         and long <= LONG_NUMBERS_MAX
     )
     if not is_plain:
-        yield from _look_into(body, limits)
+        yield from _check_structure(body, limits)
 
 
-def _look_into(body: bytes, limits: JSONLimits) -> Iterator[None]:
+def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
     """Check the limits precisely, ignoring characters inside strings."""
     quotes = opened = commas = depth = long = 0
     is_escaped = is_inside = False
-    for whole in _pieces(body, _PARTED_BYTES):
+    for whole in _split_into_chunks(body, _PARTED_BYTES):
         piece = whole[is_escaped:]
         is_escaped = bool((len(piece) - len(piece.rstrip(b"\\"))) % 2)
         piece = piece[: len(piece) - is_escaped]
@@ -88,7 +88,7 @@ def _look_into(body: bytes, limits: JSONLimits) -> Iterator[None]:
         is_inside = bool(quotes % 2)
         opened += outside.count(b"[") + outside.count(b"{")
         commas += outside.count(b",")
-        long += _long_numbers(outside)
+        long += _count_long_numbers(outside)
         steps = list(accumulate(map(_STEPS.__getitem__, outside.translate(None, _NO_BRACKETS)), initial=depth))
         depth = steps[-1]
         if max(steps) > limits.depth:
@@ -113,18 +113,18 @@ def require_small(body: bytes) -> None:
         raise TooMuch(f"more than {STRANGER_MARKS_MAX} entries where no token is needed")
     if marks > STRANGER_FEW_MARKS and len(body) > STRANGER_BYTES_MAX_OF_MANY:
         raise TooMuch(f"more than {STRANGER_FEW_MARKS} entries in a large body where no token is needed")
-    if _long_numbers(body):
+    if _count_long_numbers(body):
         raise TooMuch("a number of hundreds of digits where no token is needed")
 
 
-def _long_numbers(text: bytes) -> int:
+def _count_long_numbers(text: bytes) -> int:
     """Count the runs of 320 digits. Sampling every 31st byte is enough to rule them out."""
     if _LONG_SAMPLED not in text[::_STRIDE].translate(_DIGITS):
         return 0
     return text.translate(_DIGITS).count(_LONG)
 
 
-def _pieces(body: bytes, size: int) -> Iterator[bytes]:
+def _split_into_chunks(body: bytes, size: int) -> Iterator[bytes]:
     if len(body) <= size:
         yield body
     else:

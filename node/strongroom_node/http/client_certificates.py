@@ -49,7 +49,7 @@ def _open_library() -> ctypes.CDLL | None:
 _library: Final = _open_library()
 
 
-def _judge(verification: int | None, _argument: int | None) -> int:
+def _verify_certificate(verification: int | None, _argument: int | None) -> int:
     """Replace OpenSSL's certificate verification. Returning 1 continues the handshake."""
     if _library is None:
         return 0
@@ -59,7 +59,7 @@ def _judge(verification: int | None, _argument: int | None) -> int:
     return int(has_usual_key(der.raw))
 
 
-_judging: Final = _Verify(_judge)
+_judging: Final = _Verify(_verify_certificate)
 """OpenSSL holds this callback's address, so it must never be freed."""
 
 

@@ -96,7 +96,7 @@ class Connection(asyncio.Protocol):
             self.state = states.CLOSED[self.state]
             transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
             return
-        self._expect(self._listener.settings.timeouts.head)
+        self._set_deadline(self._listener.settings.timeouts.head)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature
         """Unregister once the in-flight request has finished. Disconnecting does not cancel it."""
@@ -108,14 +108,14 @@ class Connection(asyncio.Protocol):
             self._upload.fail(WireError(400, "the connection ended before the request did"))
         if self.stalled is not None:
             self.stalled.set()
-        self._forget_waiting()
+        self._release_waiting_work()
         if self._task is None:
             self._listener.forget(self)
 
     def pause_writing(self) -> None:
         """Apply backpressure: handle no more requests until the client reads its responses."""
         self.stalled = self.stalled or asyncio.Event()
-        self._expect(self._listener.settings.timeouts.write)
+        self._set_deadline(self._listener.settings.timeouts.write)
 
     def resume_writing(self) -> None:
         """Resume handling requests."""
@@ -123,8 +123,8 @@ class Connection(asyncio.Protocol):
             self.stalled.set()
             self.stalled = None
         if self._task is None and self.state is not states.REFUSED:
-            self._expect(self._listener.settings.timeouts.idle)
-            self._advance()
+            self._set_deadline(self._listener.settings.timeouts.idle)
+            self._handle_requests()
 
     def eof_received(self) -> bool:
         """Stay open to send the pending responses after a half-close, except with TLS, which does not support it."""
@@ -132,11 +132,11 @@ class Connection(asyncio.Protocol):
         self.flush()  # TLS accepts no more writes after this
         if self._upload is not None and self._turn is None:
             self._upload.fail(WireError(400, _CUT_SHORT))
-        self._forget_waiting()
+        self._release_waiting_work()
         is_busy = self._task is not None or self._turn is not None or self.stalled is not None
         return is_busy and self.state is not states.REFUSED and self.transport.get_extra_info("sslcontext") is None
 
-    def _forget_waiting(self) -> None:
+    def _release_waiting_work(self) -> None:
         """Release this request's queued login work and its watch slot, which are meant for connected clients.
 
         Without TLS, a close is indistinguishable from a half-close, so a client that half-closes loses them too.
@@ -153,7 +153,7 @@ class Connection(asyncio.Protocol):
         if self.state >= states.PASSED:
             return
         self._messages.add(data)
-        self._go_on() if self._turn is None else self._pace()
+        self._process_buffer() if self._turn is None else self._update_flow_control()
 
     # --- messages ------------------------------------------------------------------------------------
 
@@ -162,15 +162,15 @@ class Connection(asyncio.Protocol):
         """Return the number of bytes received but not yet consumed."""
         return self._messages.waiting + (0 if self._upload is None else self._upload.waiting)
 
-    def _go_on(self) -> None:
+    def _process_buffer(self) -> None:
         """Process the buffered bytes."""
         self._turn = None
         if self._upload is None:
-            self._advance()
+            self._handle_requests()
         else:
-            self._take_upload(self._upload)
+            self._feed_upload(self._upload)
 
-    def _advance(self) -> None:
+    def _handle_requests(self) -> None:
         """Handle buffered requests until one has to wait or it is time to yield to other connections."""
         messages, settings = self._messages, self._listener.settings
         try:
@@ -183,32 +183,32 @@ class Connection(asyncio.Protocol):
                     break
                 self._respond(head)
             else:
-                self._turn = self._listener.loop.call_soon(self._go_on)
+                self._turn = self._listener.loop.call_soon(self._process_buffer)
         except WireError as error:
-            self._refuse(error)
+            self._reject_request(error)
         if self.has_ended and self.state <= states.BODY and self._turn is None and self.stalled is None:
             self.close()
         if messages.waiting or self._is_paused or self._upload is not None:
-            self._pace()
+            self._update_flow_control()
 
     def _wait_for_more(self) -> None:
         """Set the timeout for the rest of a request. Raises WireError if the listener's body budget is exceeded."""
         messages, timeouts = self._messages, self._listener.settings.timeouts
         if messages.head is None:
             if messages.has_begun:
-                self._expect(timeouts.head, keep=True)
+                self._set_deadline(timeouts.head, keep=True)
             return
         self._held = self._listener.hold(self._held, messages.kept)
         if self.state is states.HEAD:
             self.state = states.BODY_EXPECTED[self.state]
             self.has_spoken = True
-            self._expect(timeouts.body)
+            self._set_deadline(timeouts.body)
             if messages.wants_invitation:
                 self.transport.write(_CONTINUE)
         if messages.waiting:
-            self._turn = self._listener.loop.call_soon(self._go_on)
+            self._turn = self._listener.loop.call_soon(self._process_buffer)
 
-    def _pace(self) -> None:
+    def _update_flow_control(self) -> None:
         """Pause reading while the client is too far ahead of its responses or its upload's consumer, then resume."""
         most = _AHEAD_BYTES_LOW if self._is_paused else _AHEAD_BYTES_MAX
         if self.state >= states.PASSED or self._is_paused == (self.ahead > most) or self.transport.is_closing():
@@ -220,23 +220,23 @@ class Connection(asyncio.Protocol):
             upload.pace.pause(now) if self._is_paused else upload.pace.resume(now)
             self.deadline = upload.pace.deadline(now)
 
-    def _invite(self) -> None:
+    def _send_continue(self) -> None:
         """Send `100 Continue` for an upload, unless its body has already started to arrive."""
         if self.state is states.UPLOADING and not self.ahead:
             self.transport.write(_CONTINUE)
 
-    def _take_upload(self, upload: Incoming) -> None:
+    def _feed_upload(self, upload: Incoming) -> None:
         if self._messages.feed(upload, is_chunked=upload.length is None):
             self._upload = None
             self.state = states.UPLOAD_READ[self.state]
             self.deadline = 0.0  # the handler that has the body is responsible for its own timeout
         else:
             if self._messages.waiting:
-                self._turn = self._listener.loop.call_soon(self._go_on)
+                self._turn = self._listener.loop.call_soon(self._process_buffer)
             elif self.has_ended:
                 upload.fail(WireError(400, _CUT_SHORT))
             self.deadline = upload.pace.deadline(self._listener.loop.time())
-        self._pace()
+        self._update_flow_control()
 
     # --- responses -----------------------------------------------------------------------------------
 
@@ -247,22 +247,22 @@ class Connection(asyncio.Protocol):
         self.has_spoken = True
         if body is None:
             pace = Pace(listener.loop.time(), listener.settings.timeouts.body)
-            self._upload = Incoming(head, pace, self._invite, self._pace)
+            self._upload = Incoming(head, pace, self._send_continue, self._update_flow_control)
         answer = listener.responder.begin(head, body or b"", self, self._upload)
         if isinstance(answer, Answer):
             self._release_body()
             self._send(head, answer)
             return
-        self._task = listener.loop.create_task(self._answer(head, answer))
+        self._task = listener.loop.create_task(self._await_and_send(head, answer))
         self._task.add_done_callback(self._answered)
         if self._upload is None:
             self.state = states.BEGUN[self.state]
-            self._expect(listener.settings.request_seconds_max)
+            self._set_deadline(listener.settings.request_seconds_max)
         else:
             self.state = states.UPLOAD_BEGUN[self.state]
-            self._take_upload(self._upload)
+            self._feed_upload(self._upload)
 
-    async def _answer(self, head: Head, work: Coroutine[Any, Any, Answer]) -> None:
+    async def _await_and_send(self, head: Head, work: Coroutine[Any, Any, Answer]) -> None:
         answer = await work
         if self._held:
             self._release_body()
@@ -278,7 +278,7 @@ class Connection(asyncio.Protocol):
                 self.close()
             else:
                 self.state = states.SENT[self.state]
-                self._expect(self._listener.settings.timeouts.idle)
+                self._set_deadline(self._listener.settings.timeouts.idle)
 
     def _send(self, head: Head | None, answer: Answer) -> None:
         """Write a response. If `head` is None, close the connection afterwards."""
@@ -294,13 +294,13 @@ class Connection(asyncio.Protocol):
             self._unsent = data
             listener.outbox.add(self)
         if self._upload is not None:
-            self._ignore_rest()
+            self._discard_remaining_input()
         elif closes:
             self.close()
         else:
             self.state = states.SENT[self.state]
             if self.stalled is None:
-                self._expect(listener.settings.timeouts.idle)
+                self._set_deadline(listener.settings.timeouts.idle)
 
     def _answered(self, task: asyncio.Task[None]) -> None:
         self._task = None
@@ -316,7 +316,7 @@ class Connection(asyncio.Protocol):
         elif self.state is states.ANSWERED:
             self.state = states.TASK_ENDED[self.state]
             if self.has_ended or self._is_paused or self._messages.waiting:
-                self._advance()
+                self._handle_requests()
 
     def _release_body(self) -> None:
         """Return the body's bytes to the listener's budget, which they count against until the request is handled."""
@@ -333,9 +333,9 @@ class Connection(asyncio.Protocol):
         self.flush()
         self.state = states.CLOSED[self.state]
         self.transport.close()
-        self._expect(self._listener.settings.timeouts.write)
+        self._set_deadline(self._listener.settings.timeouts.write)
 
-    def _refuse(self, error: WireError) -> None:
+    def _reject_request(self, error: WireError) -> None:
         """Send an error response for a request that cannot be read."""
         head, listener = self._messages.head, self._listener
         self._messages.clear()
@@ -346,9 +346,9 @@ class Connection(asyncio.Protocol):
             self.transport.write(
                 wire(answer, listener.fixed[error.status], listener.date(), closes=True, is_head=is_head)
             )
-            self._ignore_rest()
+            self._discard_remaining_input()
 
-    def _ignore_rest(self) -> None:
+    def _discard_remaining_input(self) -> None:
         """Close after a rejection, but linger for a while and discard what the client still sends."""
         self._upload = None
         self._messages.clear()
@@ -360,11 +360,11 @@ class Connection(asyncio.Protocol):
             self.transport.resume_reading()
         if self.transport.can_write_eof():
             self.transport.write_eof()
-        self._expect(_REFUSED_SECONDS)
+        self._set_deadline(_REFUSED_SECONDS)
 
     # --- limits --------------------------------------------------------------------------------------
 
-    def _expect(self, seconds: float, *, keep: bool = False) -> None:
+    def _set_deadline(self, seconds: float, *, keep: bool = False) -> None:
         """Set the deadline `seconds` from now; 0 means none. With `keep`, an earlier deadline stays in effect."""
         now = self._listener.loop.time()
         at = now + seconds if seconds > 0 else 0.0
@@ -385,7 +385,7 @@ class Connection(asyncio.Protocol):
         elif self.state >= states.PASSED or self.stalled is not None:
             self.transport.abort()
         elif self.state is states.BODY or self._messages.waiting:
-            self._refuse(WireError(408, _TOO_LATE))
+            self._reject_request(WireError(408, _TOO_LATE))
         else:
             self.close()
 

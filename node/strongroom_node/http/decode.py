@@ -98,7 +98,7 @@ def read_sender(headers: CIMultiDictProxy[str]) -> Sender:
     return Sender(
         token_of(headers),
         "" if namespace == "root" else namespace,
-        0.0 if wrap is None else _wrap_ttl(wrap),
+        0.0 if wrap is None else _parse_wrap_ttl(wrap),
         "" if wrap is None else headers.get("X-Vault-Wrap-Format", ""),
     )
 
@@ -143,7 +143,10 @@ def read_request(
         elif body:  # `null` or invalid JSON, which can be rejected without a token
             data = read_small_body(body, kind)
     else:
-        operation, data = Operation.READ if method == "GET" and not fields else _reading(method, fields), fields
+        operation, data = (
+            Operation.READ if method == "GET" and not fields else _resolve_operation(method, fields),
+            fields,
+        )
         if operation in LISTS and not path.endswith("/"):
             path += "/"
     sender = head.sender
@@ -167,7 +170,7 @@ def read_request(
     )
 
 
-def _reading(method: str, fields: dict[str, Any]) -> Operation:
+def _resolve_operation(method: str, fields: dict[str, Any]) -> Operation:
     """Return the operation for a method without a body. A true `list`, `scan` or `help` is removed from `fields`."""
     if method in _BODILESS:
         return _BODILESS[method]
@@ -191,7 +194,7 @@ def _check_patch(content_type: str) -> None:
         raise WireError(415, f"PATCH requires Content-Type of {_MERGE_PATCH}, provided {content_type[:100]}")
 
 
-def _wrap_ttl(text: str) -> float:
+def _parse_wrap_ttl(text: str) -> float:
     try:
         seconds = parse_duration(text)
     except DurationInvalid:

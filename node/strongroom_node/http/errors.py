@@ -66,11 +66,11 @@ def refusal(error: BaseException) -> tuple[int, tuple[str, ...]] | None:
     if isinstance(error, WireError):
         return error.status, error.messages
     if isinstance(error, sdk.RequestError):
-        return _lookup(_REQUEST_STATUS, error, 500), error.messages
+        return _lookup_by_class(_REQUEST_STATUS, error, 500), error.messages
     if isinstance(error, storage.InputRefused):
         return 400, (str(error),)
     if isinstance(error, storage.StorageError):
-        status, message = _lookup(_STORAGE_ANSWERS, error, (0, ""))
+        status, message = _lookup_by_class(_STORAGE_ANSWERS, error, (0, ""))
         if isinstance(error, storage.LogFull) and str(error):
             message = f"{message}; {error}"
         return (status, (message,)) if status else None
@@ -80,7 +80,7 @@ def refusal(error: BaseException) -> tuple[int, tuple[str, ...]] | None:
 _T = TypeVar("_T")
 
 
-def _lookup(table: dict[type[BaseException], _T], error: BaseException, default: _T) -> _T:
+def _lookup_by_class(table: dict[type[BaseException], _T], error: BaseException, default: _T) -> _T:
     """Return the table's entry for the error's class or its nearest base class."""
     return next((table[kind] for kind in type(error).__mro__ if kind in table), default)
 

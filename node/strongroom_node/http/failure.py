@@ -16,7 +16,7 @@ def answer_to(error: Exception, request_id: str = "", target: str = "") -> Answe
         return Answer(307, headers={"Location": error.address.rstrip("/") + target})
     found = refusal(error)
     if found is None:
-        _log.error("request failed", error=type(error).__name__, at=_place(error), request_id=request_id)
+        _log.error("request failed", error=type(error).__name__, at=_locate_error(error), request_id=request_id)
         return of_errors(500, (INTERNAL_ERROR,))
     status, messages = found
     data = getattr(error, "data", None)
@@ -25,7 +25,7 @@ def answer_to(error: Exception, request_id: str = "", target: str = "") -> Answe
     return of_errors(status, messages, headers_of(error))
 
 
-def _place(error: Exception) -> str:
+def _locate_error(error: Exception) -> str:
     """Return the file and line at which an error was raised, without any values."""
     trace = error.__traceback__
     while trace is not None and trace.tb_next is not None:

@@ -29,7 +29,7 @@ _BAD_JSON: Final = "failed to decode JSON input: "
 _NO_OBJECT: Final = f"{_BAD_JSON}expected an object"
 
 
-def _fraction(text: str) -> float:
+def _parse_float(text: str) -> float:
     """Parse a float with Python, which takes 1 us for 1.999999999999999999999e-300 where msgspec takes 27 us."""
     value = float(text)
     if math.isinf(value):
@@ -37,7 +37,7 @@ def _fraction(text: str) -> float:
     return value
 
 
-_decode: Final = msgspec.json.Decoder(float_hook=_fraction).decode
+_decode: Final = msgspec.json.Decoder(float_hook=_parse_float).decode
 _decode_small: Final = msgspec.json.Decoder(float_hook=str).decode
 """No unauthenticated path has a float field, so floats stay strings, which costs nothing."""
 
@@ -115,7 +115,7 @@ def _read_object(body: bytes, decode: Any) -> dict[str, Any]:
     try:
         value = decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise WireError(400, _BAD_JSON + _reason(error)) from None
+        raise WireError(400, _BAD_JSON + _describe_error(error)) from None
     if value is None:
         return {}
     if not isinstance(value, dict):
@@ -123,7 +123,7 @@ def _read_object(body: bytes, decode: Any) -> dict[str, Any]:
     return value
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     """Describe a decoding error without quoting the body."""
     text = str(error)
     if "truncated" in text:

@@ -22,10 +22,10 @@ def read_pairs(text: bytes) -> list[tuple[str, str]]:
         raise ValueError(f"more than {FIELDS_MAX} fields")
     parted = [piece.partition(b"=") for piece in text.split(b"&") if piece]
     may_err = text.count(b"%") <= _FAULTY_ESCAPES_MAX
-    return [(_plain(name, may_err), _plain(value, may_err)) for name, _, value in parted]
+    return [(_percent_decode(name, may_err), _percent_decode(value, may_err)) for name, _, value in parted]
 
 
-def _plain(text: bytes, may_err: bool) -> str:
+def _percent_decode(text: bytes, may_err: bool) -> str:
     """Decode percent escapes and plus signs.
 
     An unauthenticated client can send a mebibyte of `%41`, and Python has no fast decoder for that. It does have one

@@ -11,7 +11,7 @@ from strongroom_node.http.settings import ForwardedFor, Network
 HOPS_MAX: Final = 64
 
 
-def _parse(text: str) -> IPv4Address | IPv6Address | None:
+def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
     host = text.strip()
     if host.startswith("["):
         host = host[1:].partition("]")[0]
@@ -27,7 +27,7 @@ def _parse(text: str) -> IPv4Address | IPv6Address | None:
 
 def is_within(address: str, networks: tuple[Network, ...]) -> bool:
     """Return whether an address is in one of the networks."""
-    found = _parse(address)
+    found = _parse_address(address)
     return found is not None and any(found in network for network in networks)
 
 
@@ -55,7 +55,7 @@ def client_address(peer: tuple[str, int], headers: CIMultiDictProxy[str], rule: 
     at = len(hops) - 1 - rule.hop_skips
     if at < 0:
         raise WireError(400, "x-forwarded-for has fewer hops than are to be skipped")
-    found = _parse(hops[at])
+    found = _parse_address(hops[at])
     if found is None:
         raise WireError(400, "malformed x-forwarded-for header")
     return str(found), 0

@@ -119,15 +119,15 @@ class HeadParser:
                 head = Head(first[1].decode(), first[2].decode(), kept.headers, kept.length, keeps_alive=True)
                 head.sender = kept.sender
                 return head
-        head = self._parse(data)
+        head = self._parse_uncached(data)
         lines = data[data.find(b"\r\n") :]
         is_usual = head.knows_chunks and head.keeps_alive and head.length is not None and not head.expects_continue
         if is_usual and len(lines) <= _KEPT_BYTES_MAX:
             self._kept, self._lines = head, lines
         return head
 
-    def _parse(self, data: bytes) -> Head:
-        verb = _verb(data)
+    def _parse_uncached(self, data: bytes) -> Head:
+        verb = _read_method(data)
         end = data.find(b"\r\n")
         first = data[:end]
         if data.count(b"\n") != data.count(b"\r\n") or data.find(0) >= 0 or not (first.isascii() or _is_utf8(first)):
@@ -156,7 +156,7 @@ class HeadParser:
             self._parser = seen.parser = None  # avoid a reference cycle
         if not seen.is_whole:
             raise WireError(400, _MALFORMED)
-        head = _head(verb, seen, parser.get_http_version(), self._headers_max)
+        head = _build_head(verb, seen, parser.get_http_version(), self._headers_max)
         if head.length == 0 and head.keeps_alive and not is_upgrade:
             self._parser = parser
         return head
@@ -196,7 +196,7 @@ class _Seen:
         self.keeps_alive = self.parser is not None and self.parser.should_keep_alive()
 
 
-def _verb(data: bytes) -> bytes:
+def _read_method(data: bytes) -> bytes:
     end = data.find(b" ", 0, _VERB_BYTES_MAX)
     verb = data[: max(end, 0)]
     if verb not in VERBS:
@@ -228,7 +228,7 @@ def _require_target(verb: bytes, target: str) -> None:
         raise WireError(400, _MALFORMED)
 
 
-def _headers(lines: list[tuple[str, str]], headers_max: int) -> CIMultiDictProxy[str]:
+def _build_headers(lines: list[tuple[str, str]], headers_max: int) -> CIMultiDictProxy[str]:
     """Build the header map. Raises WireError for too many headers or a repeated singleton header."""
     names = [name.lower() for name, _ in lines]
     is_repeated = len(set(names)) < len(names) and any(names.count(name) > 1 for name in _ONCE)
@@ -238,7 +238,7 @@ def _headers(lines: list[tuple[str, str]], headers_max: int) -> CIMultiDictProxy
     return headers
 
 
-def _length(headers: CIMultiDictProxy[str], *, is_11: bool) -> int | None:
+def _read_body_length(headers: CIMultiDictProxy[str], *, is_11: bool) -> int | None:
     """Return the body's length, or None if it is chunked. Raises WireError."""
     if "Transfer-Encoding" in headers:
         codings = [coding.lower() for coding in headers.getall("Transfer-Encoding")]
@@ -256,8 +256,8 @@ def _length(headers: CIMultiDictProxy[str], *, is_11: bool) -> int | None:
     return int(declared)
 
 
-def _head(verb: bytes, seen: _Seen, version: str, headers_max: int) -> Head:
-    headers = _headers(seen.headers, headers_max)
+def _build_head(verb: bytes, seen: _Seen, version: str, headers_max: int) -> Head:
+    headers = _build_headers(seen.headers, headers_max)
     target = seen.target.decode()
     if not target.startswith("/"):
         _require_target(verb, target)
@@ -268,7 +268,7 @@ def _head(verb: bytes, seen: _Seen, version: str, headers_max: int) -> Head:
     is_11 = version == "1.1"
     if is_11 and "Host" not in headers:
         raise WireError(400, _MALFORMED)
-    length = _length(headers, is_11=is_11)
+    length = _read_body_length(headers, is_11=is_11)
     head = Head(verb.decode("ascii"), target, headers, length, keeps_alive=is_11 and seen.keeps_alive)
     head.knows_chunks = is_11
     if (expectation := headers.get("Expect")) is not None and is_11:

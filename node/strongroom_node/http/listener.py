@@ -62,14 +62,14 @@ class Listener:
         self._acceptor: Acceptor | None = None
         self._unix_socket: UnixSocket | None = None
         self._sweeper: asyncio.TimerHandle | None = None
-        self._use(settings)
+        self._use_settings(settings)
 
     def apply(self, settings: ListenerSettings) -> None:
         """Apply new settings from the next request on. The address does not change."""
         self.responder.apply(settings)
-        self._use(settings)
+        self._use_settings(settings)
 
-    def _use(self, settings: ListenerSettings) -> None:
+    def _use_settings(self, settings: ListenerSettings) -> None:
         self.settings = settings
         self.fixed = FixedLines(settings)
 
@@ -105,17 +105,17 @@ class Listener:
         if settings.path is not None:
             self._unix_socket = UnixSocket(settings.path, settings)
         if deal is not None or self.waits_for_clients:
-            self._acceptor = Acceptor(self, self._bound(), deal)
+            self._acceptor = Acceptor(self, self._open_sockets(), deal)
         else:
             serve = self.loop.create_server if self._unix_socket is None else self.loop.create_unix_server
-            for bound in self._bound():
+            for bound in self._open_sockets():
                 self._servers.append(await serve(lambda: Connection(self), sock=bound, backlog=BACKLOG))
-        self._sweep()
+        self._sweep_periodically()
 
     def attend(self) -> None:
         """Serve only connections given to `welcome`. Replaces `start`."""
         self._acceptor = Acceptor(self, ())
-        self._sweep()
+        self._sweep_periodically()
 
     def welcome(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
@@ -124,7 +124,7 @@ class Listener:
         else:
             client.close()
 
-    def _bound(self) -> list[socket.socket]:
+    def _open_sockets(self) -> list[socket.socket]:
         if self._unix_socket is None:
             return bind_tcp(self.settings.host, self.settings.port)
         self._unix_socket.socket.listen(BACKLOG)
@@ -144,15 +144,15 @@ class Listener:
         self.is_draining = True
         acceptor = self._stop_accepting()
         if idle_seconds:
-            await self._wait_for_the_last(idle_seconds)
+            await self._wait_until_empty(idle_seconds)
         self._is_closed = True
         for connection in list(self.connections):
             if not (connection.is_busy or connection.state is states.BODY):
                 connection.close()
-        await self._wait_for_the_last(seconds)
+        await self._wait_until_empty(seconds)
         for connection in list(self.connections):
             connection.cancel() if connection.is_busy else connection.transport.abort()
-        await self._wait_for_the_last(_CANCEL_SECONDS)
+        await self._wait_until_empty(_CANCEL_SECONDS)
         acceptor.give_up()
         if self._sweeper is not None:
             self._sweeper.cancel()
@@ -169,13 +169,13 @@ class Listener:
         self._acceptor.close()
         return self._acceptor
 
-    async def _wait_for_the_last(self, seconds: float) -> None:
-        if self.connections or self._more_may_come():
+    async def _wait_until_empty(self, seconds: float) -> None:
+        if self.connections or self._has_pending_connections():
             self._emptied.clear()
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._emptied.wait(), seconds)
 
-    def _more_may_come(self) -> bool:
+    def _has_pending_connections(self) -> bool:
         """Return whether any connection is still pending."""
         return not self._is_closed and self._acceptor is not None and self._acceptor.is_busy
 
@@ -187,12 +187,12 @@ class Listener:
         Return False if none can be evicted or the listener is closed.
         """
         most = self.settings.connections_max
-        if self._is_closed or (len(self.connections) >= most and not self._make_room(most)):
+        if self._is_closed or (len(self.connections) >= most and not self._evict_idle(most)):
             return False
         self.connections[connection] = None
         return True
 
-    def _make_room(self, most: int) -> bool:
+    def _evict_idle(self, most: int) -> bool:
         """Evict a batch of idle connections, unused ones first. Finding a batch costs no more than finding one."""
         before = self.loop.time() - _SILENT_SECONDS
         silent = [one for one in self.connections if not (one.is_busy or (one.has_spoken and one.since > before))]
@@ -209,7 +209,7 @@ class Listener:
 
     def note_end(self) -> None:
         """Wake `drain` if the last open or pending connection has gone."""
-        if self.is_draining and not self.connections and not self._more_may_come():
+        if self.is_draining and not self.connections and not self._has_pending_connections():
             self._emptied.set()
 
     def hold(self, before: int, after: int) -> int:
@@ -226,9 +226,9 @@ class Listener:
         for connection in [c for c in self.connections if 0 < c.deadline < now]:
             connection.expire()
 
-    def _sweep(self) -> None:
+    def _sweep_periodically(self) -> None:
         self.sweep(self.loop.time())
-        self._sweeper = self.loop.call_later(self.settings.timeouts.sweep, self._sweep)
+        self._sweeper = self.loop.call_later(self.settings.timeouts.sweep, self._sweep_periodically)
 
     def report(self, error: BaseException) -> None:
         """Log an error for which no response could be sent."""

@@ -38,8 +38,8 @@ def health(core: "Core", head: Head, query: str) -> Answer:
     if head.method not in {"GET", "HEAD"}:
         raise WireError(405, verbs=["GET", "HEAD"])
     fields = read_query(query)
-    codes = {name: _code(fields, name, usual) for name, usual in _CODES.items()} if fields else _CODES
-    standby_is_fine = _flag(fields, "standbyok") or _flag(fields, "perfstandbyok")
+    codes = {name: _read_status_code(fields, name, usual) for name, usual in _CODES.items()} if fields else _CODES
+    standby_is_fine = _read_flag(fields, "standbyok") or _read_flag(fields, "perfstandbyok")
     state = core.health()
     if core.cluster.is_removed:
         status = codes["removedcode"]
@@ -57,7 +57,7 @@ def health(core: "Core", head: Head, query: str) -> Answer:
     return of_json(state, status)
 
 
-def _code(fields: dict[str, Any], name: str, usual: int) -> int:
+def _read_status_code(fields: dict[str, Any], name: str, usual: int) -> int:
     text = fields.get(name)
     if text is None:
         return usual
@@ -67,7 +67,7 @@ def _code(fields: dict[str, Any], name: str, usual: int) -> int:
     return code
 
 
-def _flag(fields: dict[str, Any], name: str) -> bool:
+def _read_flag(fields: dict[str, Any], name: str) -> bool:
     text = fields.get(name, "0")
     if not isinstance(text, str) or text not in _TRUE | _FALSE:
         raise WireError(400)

@@ -75,7 +75,7 @@ class Messages:
                 self.body = None
                 return head
             self.head = head
-            self._reading = _body_of(head, body_bytes_max)
+            self._reading = _create_body_parser(head, body_bytes_max)
             self.wants_invitation = head.expects_continue and not self.waiting
         if not self.feed(self._reading, is_chunked=head.length is None):
             self.kept = self._reading.size
@@ -114,7 +114,7 @@ class Messages:
         return self._parser.parse(buffer if end - at == len(buffer) else buffer[at:end])
 
 
-def _body_of(head: Head, bytes_max: int) -> SizedBody | ChunkedBody:
+def _create_body_parser(head: Head, bytes_max: int) -> SizedBody | ChunkedBody:
     if head.length is None:
         return ChunkedBody(bytes_max)
     if head.length > bytes_max > 0:

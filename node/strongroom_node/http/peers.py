@@ -63,11 +63,11 @@ class PeerRequests:
         try:
             if forwarded.header.get(KIND) == "request":
                 request = decode_request(forwarded.payload, leave)
-                request.lead = _lead(forwarded.header.get(LEAD, "0"), request.id)
-                answer = await self._request(request)
+                request.lead = _parse_term(forwarded.header.get(LEAD, "0"), request.id)
+                answer = await self._handle_request(request)
                 index = request.index
             else:
-                answer = await self._internal(peers, forwarded)
+                answer = await self._handle_internal(peers, forwarded)
         except (ForwardRefused, ForwardUnknown):
             raise
         except WireInvalid as error:
@@ -76,7 +76,7 @@ class PeerRequests:
             answer = answer_to(error)
         return encode_answer(answer, index)
 
-    async def _request(self, request: Request) -> Answer:
+    async def _handle_request(self, request: Request) -> Answer:
         try:
             return of_response(request.id, await self._core.traffic.handle_forwarded(request))
         except CommitUnknown as error:
@@ -84,10 +84,10 @@ class PeerRequests:
                 raise ForwardUnknown(str(error)) from error
             raise
 
-    async def _internal(self, peers: Peers, forwarded: Forwarded) -> Answer:
+    async def _handle_internal(self, peers: Peers, forwarded: Forwarded) -> Answer:
         match forwarded.header.get(KIND):
             case "ceremony":
-                return await self._ceremony(forwarded.payload)
+                return await self._handle_legacy_ceremony(forwarded.payload)
             case "echo":
                 await peers.heard(forwarded.peer, forwarded.payload)
                 return Answer(204)
@@ -100,7 +100,7 @@ class PeerRequests:
             case _:
                 raise BadRequest("a request of no known kind was forwarded")
 
-    async def _ceremony(self, payload: bytes) -> Answer:
+    async def _handle_legacy_ceremony(self, payload: bytes) -> Answer:
         """Handle a ceremony step in the first release's format, which does not identify the client."""
         try:
             method, path, fields = msgspec.msgpack.decode(payload, type=tuple[str, str, dict[str, Any] | None])
@@ -113,7 +113,7 @@ class PeerRequests:
         return of_response(request.id, await self._core.traffic.handle_forwarded(request))
 
 
-def _lead(told: str, request_id: str) -> int:
+def _parse_term(told: str, request_id: str) -> int:
     """Parse the term in which a request may write, and limit its ID, which then goes into a key. Raises WireInvalid."""
     if not (told.isascii() and told.isdigit() and len(told) <= _DIGITS_MAX and len(request_id) <= _ID_LENGTH_MAX):
         raise WireInvalid("a forwarded request has a wrong lead or id")

@@ -78,7 +78,7 @@ class Responder(ABC):
         except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
             made = answer_to(error)
         if not isinstance(made, Answer):
-            return made if cors is None else _across(made, cors)
+            return made if cors is None else _add_cors_headers(made, cors)
         if cors is not None:
             made = made.adding(cors.headers)
         if path.startswith("/ui") and not self.parts.barrier.is_sealed:
@@ -102,7 +102,7 @@ class Responder(ABC):
                 raise WireError(404)
             below = _METRICS
         elif not path.startswith(API):
-            return _outside(head, path)
+            return _handle_non_api_path(head, path)
         else:
             below = path[len(API) :]
         if settings.requires_request_header and head.headers.get("X-Vault-Request", "").lower() not in {"true", "1"}:
@@ -168,20 +168,20 @@ class CoreResponder(Responder):
         if path == local.JOIN:
             local.require_here(self.core, is_here=is_here)
         answers = self.local.get(path)
-        return self._hold_ceremony(head, body, path, remote) if answers is None else answers(self.core, head, query)
+        return self._run_ceremony(head, body, path, remote) if answers is None else answers(self.core, head, query)
 
-    async def _hold_ceremony(self, head: Head, body: bytes, path: str, remote: tuple[str, int]) -> Answer:
+    async def _run_ceremony(self, head: Head, body: bytes, path: str, remote: tuple[str, int]) -> Answer:
         try:
             return await local.ceremony(self.core, head, body, path, remote)
         except Exception as error:  # noqa: BLE001 -- the edge, as above
             return answer_to(error)
 
 
-async def _across(work: Coroutine[Any, Any, Answer], cors: Decision) -> Answer:
+async def _add_cors_headers(work: Coroutine[Any, Any, Answer], cors: Decision) -> Answer:
     return (await work).adding(cors.headers)
 
 
-def _outside(head: Head, path: str) -> Answer:
+def _handle_non_api_path(head: Head, path: str) -> Answer:
     if path == "/" and head.method in {"GET", "HEAD"}:
         return Answer(307, headers={"Location": "/ui/"})
     if path.startswith("/ui"):

@@ -54,7 +54,7 @@ def _bind_each(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int) -> l
                     raise absent from None
                 continue
             undo.callback(opened.close)
-            bound.append(_ready(opened))
+            bound.append(_set_nonblocking(opened))
             port = opened.getsockname()[1]
         if absent is not None and not bound:
             raise absent
@@ -62,14 +62,14 @@ def _bind_each(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int) -> l
     return bound
 
 
-def _ready(bound: socket.socket) -> socket.socket:
+def _set_nonblocking(bound: socket.socket) -> socket.socket:
     bound.setblocking(False)
     return bound
 
 
 def share(descriptor: int) -> socket.socket:
     """Duplicate a socket, so that it stays usable after its original owner closes it."""
-    return _ready(socket.socket(fileno=os.dup(descriptor)))
+    return _set_nonblocking(socket.socket(fileno=os.dup(descriptor)))
 
 
 class UnixSocket:
@@ -78,7 +78,7 @@ class UnixSocket:
     def __init__(self, path: Path, settings: ListenerSettings) -> None:
         self.path = path
         _remove_stale(path)
-        self.socket = _ready(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+        self.socket = _set_nonblocking(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
         before = os.umask(0o777 & ~_MODE)
         try:
             self.socket.bind(str(path))
@@ -89,7 +89,7 @@ class UnixSocket:
             os.umask(before)
         self._inode = path.lstat().st_ino
         try:
-            os.chown(path, _user(settings.socket_user), _group(settings.socket_group))
+            os.chown(path, _resolve_uid(settings.socket_user), _resolve_gid(settings.socket_group))
             path.chmod(_MODE if settings.socket_mode is None else settings.socket_mode)
         except OSError:
             self.socket.close()
@@ -124,7 +124,7 @@ def _remove_stale(path: Path) -> None:
     raise OSError(errno.EADDRINUSE, "another server answers at this socket", str(path))
 
 
-def _user(name: str) -> int:
+def _resolve_uid(name: str) -> int:
     """Resolve a user name or number to a UID. An empty name gives -1, which keeps the owner. Raises OSError."""
     if not name or name.isdigit():
         return int(name or -1)
@@ -134,7 +134,7 @@ def _user(name: str) -> int:
         raise OSError(errno.EINVAL, f"there is no user {name}") from None
 
 
-def _group(name: str) -> int:
+def _resolve_gid(name: str) -> int:
     """Resolve a group name or number to a GID. An empty name gives -1, which keeps the group. Raises OSError."""
     if not name or name.isdigit():
         return int(name or -1)

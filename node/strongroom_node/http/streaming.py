@@ -58,17 +58,17 @@ async def send(
     On failure the connection is reset, so that the client can tell that the response is incomplete.
     """
     try:
-        await _write(connection, head, answer, pieces, listener, closes=closes)
+        await _write_chunks(connection, head, answer, pieces, listener, closes=closes)
     except BaseException as error:
         connection.state = states.CLOSED[connection.state]
-        _reset(connection.transport)
+        _reset_connection(connection.transport)
         if isinstance(error, _ClientGone):
             return False
         raise
     return True
 
 
-async def _write(
+async def _write_chunks(
     connection: "Connection", head: Head, answer: Answer, pieces: Pieces, listener: "Listener", *, closes: bool
 ) -> None:
     """Write the chunks, requesting each only once the client has caught up, so that few are held in memory."""
@@ -81,7 +81,7 @@ async def _write(
         if head.method == "HEAD":
             transport.write(start)
             return
-        transport.write(start + _framed(answer.body, chunked=chunked))
+        transport.write(start + _frame_chunk(answer.body, chunked=chunked))
         rest = aiter(pieces)
         while True:
             connection.deadline = pace.deadline(loop.time())
@@ -96,7 +96,7 @@ async def _write(
             if piece is None or (not piece and listener.is_draining):
                 break
             pace.move(len(piece))
-            transport.write(_framed(piece, chunked=chunked))
+            transport.write(_frame_chunk(piece, chunked=chunked))
         if chunked:
             transport.write(_LAST_CHUNK)
     finally:
@@ -109,7 +109,7 @@ def _require_client(connection: "Connection") -> None:
         raise _ClientGone
 
 
-def _reset(transport: Any) -> None:
+def _reset_connection(transport: Any) -> None:
     """Abort with a TCP reset, because an HTTP/1.0 client would take a normal close as the end of the body."""
     handle = transport.get_extra_info("socket")
     if handle is not None and handle.family != socket.AF_UNIX:
@@ -117,5 +117,5 @@ def _reset(transport: Any) -> None:
     transport.abort()
 
 
-def _framed(piece: bytes, *, chunked: bool) -> bytes:
+def _frame_chunk(piece: bytes, *, chunked: bool) -> bytes:
     return b"%x\r\n%b\r\n" % (len(piece), piece) if chunked and piece else piece

@@ -39,20 +39,20 @@ class ServerContext(ssl.SSLContext):
 def make_context(settings: TLSSettings) -> ServerContext:
     """Create a server context. Raises TLSInvalid naming the offending file or setting."""
     context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
-    _set_up(context, settings)
+    _configure_context(context, settings)
     context.current = context
-    context.life = _life_of(settings.certificate)
-    context.sni_callback = _go_on_with_current
+    context.life = _read_validity(settings.certificate)
+    context.sni_callback = _switch_to_current
     return context
 
 
-def _go_on_with_current(handshake: ssl.SSLObject, _name: str | None, context: ssl.SSLContext) -> None:
+def _switch_to_current(handshake: ssl.SSLObject, _name: str | None, context: ssl.SSLContext) -> None:
     """Switch to the current context. This SNI callback runs in every handshake, even without a server name."""
     if isinstance(context, ServerContext):
         handshake.context = context.current
 
 
-def _set_up(context: ssl.SSLContext, settings: TLSSettings) -> None:
+def _configure_context(context: ssl.SSLContext, settings: TLSSettings) -> None:
     try:
         context.minimum_version = _VERSIONS[settings.version_min]
         context.maximum_version = _VERSIONS[settings.version_max]
@@ -64,7 +64,7 @@ def _set_up(context: ssl.SSLContext, settings: TLSSettings) -> None:
     context.set_alpn_protocols(["http/1.1"])
     _choose_ciphers(context, settings.cipher_suites)
     _load_certificate(context, settings)
-    _ask_clients(context, settings)
+    _configure_client_auth(context, settings)
 
 
 def _choose_ciphers(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
@@ -76,13 +76,13 @@ def _choose_ciphers(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
         context.set_ciphers(chosen)
 
 
-def _ask_clients(context: ssl.SSLContext, settings: TLSSettings) -> None:
+def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> None:
     if settings.client_ca is not None:
         try:
             trust_file(context, settings.client_ca)
         except (OSError, ssl.SSLError) as error:
             fault = fault_of(settings.client_ca, CERTIFICATE)
-            raise TLSInvalid(fault or f"{settings.client_ca}: {_plain(error)}") from error
+            raise TLSInvalid(fault or f"{settings.client_ca}: {_describe_error(error)}") from error
     if settings.requires_client_certificate:
         if settings.client_ca is None:
             raise TLSInvalid("tls_require_and_verify_client_cert needs tls_client_ca_file")
@@ -99,12 +99,12 @@ def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
     if not isinstance(context, ServerContext):
         raise TypeError("only a context of make_context can take up other certificates")
     fresh = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    _set_up(fresh, settings)
+    _configure_context(fresh, settings)
     context.current = fresh
-    context.life = _life_of(settings.certificate)
+    context.life = _read_validity(settings.certificate)
 
 
-def _life_of(certificate: Path) -> tuple[float, float] | None:
+def _read_validity(certificate: Path) -> tuple[float, float] | None:
     try:
         shown = x509.load_pem_x509_certificate(certificate.read_bytes())
     except (OSError, ValueError):  # OpenSSL accepted the certificate, which is what matters
@@ -120,8 +120,8 @@ def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
         fault = fault_of(certificate, CERTIFICATE) or fault_of(key, KEY)
         if not fault and getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
             fault = f"{key}: this key does not belong to the certificate {certificate}"
-        raise TLSInvalid(fault or f"{certificate}, {key}: {_plain(error)}") from error
+        raise TLSInvalid(fault or f"{certificate}, {key}: {_describe_error(error)}") from error
 
 
-def _plain(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     return error.strerror or type(error).__name__ if isinstance(error, OSError) and error.strerror else str(error)

@@ -54,7 +54,7 @@ class UnreadBody:
             await self._look()
             return decoded(self._body, self._content_type)
         except WireError as error:
-            raise _refusal(error) from None
+            raise _to_request_error(error) from None
 
     async def pass_on(self) -> dict[str, Any]:
         """Prepare the body for forwarding and return the fields to send with it.
@@ -72,14 +72,14 @@ class UnreadBody:
                 return decoded(self._body, self._content_type)
             return read_small_body(self._body, self._content_type)
         except WireError as error:
-            raise _refusal(error) from None
+            raise _to_request_error(error) from None
 
     async def _look(self) -> None:
         for _ in looking(self._body, self._content_type, self._limits):
             await asyncio.sleep(0)
 
 
-def _refusal(error: WireError) -> RequestError:
+def _to_request_error(error: WireError) -> RequestError:
     return (RequestTooLarge if error.status == 413 else BadRequest)(*error.messages)
 
 

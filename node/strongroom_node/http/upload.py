@@ -53,14 +53,14 @@ class Incoming:
             return None
         self.pace.move(self._framing.size - before)
         self.is_whole = end is not None
-        self._wake()
+        self._wake_consumer()
         return end
 
     def fail(self, error: WireError) -> None:
         """Fail the upload with `error`, unless it is already complete."""
         if not self.is_whole and self._error is None:
             self._error = error
-            self._wake()
+            self._wake_consumer()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield the chunks as they arrive. Raises WireError if the upload is incomplete."""
@@ -80,6 +80,6 @@ class Incoming:
                 self._arrived = asyncio.get_running_loop().create_future()
                 await self._arrived
 
-    def _wake(self) -> None:
+    def _wake_consumer(self) -> None:
         if self._arrived is not None and not self._arrived.done():
             self._arrived.set_result(None)
