@@ -1,4 +1,4 @@
-"""The log tells a failover whole, in order, once; and the guide lists all that it can say."""
+"""The log tells a failover whole, in order, once; and the manual lists all that it can say."""
 
 import re
 from pathlib import Path
@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from strongroom_cluster.raft.events import EVENTS, Event, RaftEvents
 
-GUIDE = Path(__file__).parents[3] / "docs" / "reference" / "log-events.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "log-events.md"
 
 
 def settled() -> World:
@@ -32,8 +32,8 @@ def of(logs: list[Any], node: str) -> list[str]:
     return [entry["event"] for entry in logs if entry["node"] == node]
 
 
-def test_every_event_is_in_the_guide_and_no_other() -> None:
-    section = GUIDE.read_text().split("## What the log tells of a failover")[1].split("\n## ")[0]
+def test_every_event_is_in_the_manual_and_no_other() -> None:
+    section = PAGE.read_text().split("## Raft")[1].split("\n## ")[0]
     rows = re.findall(r"^\| `([a-z, -]+)` \| (.*?) \| (.*?) \|$", section, re.MULTILINE)
     assert [name for name, *_ in rows] == [event.value for event in EVENTS]
     assert list(EVENTS) == list(Event)
