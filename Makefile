@@ -115,6 +115,10 @@ test-conda: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on conda
 try-install: $(READY) ## Install a built package and a repository's address elsewhere, and do what the README says
 	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py
 
+.PHONY: tutorials
+tutorials: $(READY) ## Run the commands of the README and of each tutorial as printed
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/packaging/test_tutorials.py
+
 .PHONY: conformance
 conformance: $(READY) ## Replay the recorded answers (needs ../shared/conformance, or SHARED=folder)
 	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py

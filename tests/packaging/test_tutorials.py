@@ -1,0 +1,66 @@
+"""The commands of the README and of each tutorial run as printed. `test_install.py` covers the installation."""
+
+import os
+import re
+import shutil
+
+import pytest
+from support.database_server import ADMIN, ADMIN_PASSWORD
+from support.debian import package
+from support.manual import PROJECT, TIMEOUT_SECONDS, Step, read_quick_start, read_steps, run_steps
+from support.postgres import running_postgres
+from support.server import BINARY
+
+TUTORIALS = PROJECT / "docs" / "tutorials"
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
+
+
+def build_environment(*tools: str, debian: str | None = None) -> dict[str, str]:
+    """Put `strongroom` and a Debian package's programs on the path; skip the test if one of `tools` is missing."""
+    directories = [str(BINARY.parent), os.environ["PATH"]]
+    environment = {"no_proxy": "127.0.0.1"}
+    if debian:
+        unpacked = package(debian)
+        directories.insert(0, str(unpacked.program.parent))
+        environment["LD_LIBRARY_PATH"] = unpacked.environment.get("LD_LIBRARY_PATH", "")
+    environment["PATH"] = os.pathsep.join(directories)
+    if missing := [tool for tool in tools if not shutil.which(tool, path=environment["PATH"])]:
+        pytest.skip(f"NOT TESTED: the tutorial needs {', '.join(missing)}")
+    return environment
+
+
+def test_readme_reads_a_secret_from_the_shell_and_from_python(tmp_path):
+    _, quick_start = read_quick_start()
+    (program,) = re.findall(r"^```python\n(.*?)^```$", (PROJECT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+    steps = [quick_start, Step(f"python <<'END'\n{program}END\n", "{'user': 'app'}"), Step("kill %1\nwait %1\n")]
+    run_steps(steps, tmp_path, build_environment())
+
+
+def test_first_secret(tmp_path):
+    run_steps(read_steps(TUTORIALS / "first-secret.md"), tmp_path, build_environment())
+
+
+def test_cluster(tmp_path):
+    run_steps(read_steps(TUTORIALS / "cluster.md"), tmp_path, build_environment("openssl", "jq", debian="haproxy"))
+
+
+def test_private_ca(tmp_path):
+    run_steps(read_steps(TUTORIALS / "private-ca.md"), tmp_path, build_environment("openssl", "curl", "jq"))
+    assert "WARNING" not in (tmp_path / "transcript.log").read_text()
+
+
+def test_postgresql_credentials(tmp_path):
+    environment = {**build_environment("psql", "jq", debian="postgres"), "PGUSER": ADMIN, "PGPASSWORD": ADMIN_PASSWORD}
+    with running_postgres() as postgres:
+        run_steps(read_steps(TUTORIALS / "postgresql-credentials.md"), tmp_path, environment, {"5432": postgres.port})
+
+
+def test_every_tutorial_has_a_test():
+    assert not [page.name for page in TUTORIALS.glob("*.md") if f"test_{page.stem.replace('-', '_')}" not in globals()]
+
+
+@pytest.mark.parametrize("step", [Step("false\necho done\n"), Step("echo one two\n", "one ... three")])
+def test_a_failing_command_or_different_output_fails_the_page(tmp_path, step):
+    with pytest.raises(AssertionError):
+        run_steps([step], tmp_path, {})
