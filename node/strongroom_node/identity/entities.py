@@ -1,4 +1,4 @@
-"""Changes entities and their aliases, each function within one transaction over `identity/`."""
+"""Modify entities and their aliases. Each function runs in one transaction over `identity/`."""
 
 from collections.abc import Sequence
 
@@ -12,24 +12,24 @@ from strongroom_storage.transaction import Transaction
 
 
 def get(tx: Transaction, entity_id: str) -> Entity | None:
-    """An entity as the transaction sees it."""
+    """Return an entity by ID, as the transaction sees it."""
     return tx.get_checked(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
 
 def by_name(tx: Transaction, name: str) -> Entity | None:
-    """An entity by its name."""
+    """Return the entity with this name, or None."""
     found = tx.get(keys.ENTITY_NAME + keys.name_key(name))
     return None if found is None else get(tx, keys.split(found)[0])
 
 
 def by_alias(tx: Transaction, accessor: str, name: str) -> Entity | None:
-    """The entity that a mount knows under a name."""
+    """Return the entity that has this alias name on the mount, or None."""
     found = tx.get(f"{keys.ALIAS_NAME}{accessor}/{keys.name_key(name)}")
     return None if found is None else get(tx, keys.split(found)[1])
 
 
 def new(tx: Transaction, now: int, name: str = "") -> Entity:
-    """An entity that is not stored yet, with a name of its own if none is given."""
+    """Build an entity without storing it. Generate a unique name if none is provided."""
     while not name:
         made = f"entity_{random_bytes(4).hex()}"
         name = made if by_name(tx, made) is None else ""
@@ -37,7 +37,7 @@ def new(tx: Transaction, now: int, name: str = "") -> Entity:
 
 
 def new_alias(entity_id: str, accessor: str, mount_type: str, name: str, now: int) -> Alias:
-    """An alias that is not stored yet."""
+    """Build an alias without storing it."""
     return Alias(
         id=random_uuid(),
         owner=entity_id,
@@ -50,7 +50,7 @@ def new_alias(entity_id: str, accessor: str, mount_type: str, name: str, now: in
 
 
 def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
-    """Write an entity and keep its indexes right. Raises BadRequest if its name or an alias is another's."""
+    """Write an entity and update its indexes. Raise BadRequest if another entity has its name or one of its aliases."""
     name_key = keys.name_key(after.name)
     holder = tx.get(keys.ENTITY_NAME + name_key)
     if holder is not None and keys.split(holder)[0] != after.id:
@@ -72,7 +72,7 @@ def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
 
 
 def delete(tx: Transaction, entity: Entity) -> None:
-    """Remove an entity, its aliases and its memberships; tokens that name it are good for nothing from now on."""
+    """Delete an entity with its aliases and group memberships. The entity's tokens become unusable."""
     for alias in entity.aliases:
         _drop_alias(tx, alias)
     groups.leave_all(tx, entity.id)
@@ -83,7 +83,7 @@ def delete(tx: Transaction, entity: Entity) -> None:
 
 
 def put_alias(tx: Transaction, entity: Entity, alias: Alias, now: int) -> Entity:
-    """Add an alias to an entity, or replace the one with its id."""
+    """Add an alias to an entity, or replace the alias that has the same ID."""
     others = tuple(other for other in entity.aliases if other.id != alias.id)
     if any(other.mount_accessor == alias.mount_accessor for other in others):
         raise BadRequest("Alias already exists for requested entity and mount accessor")
@@ -93,7 +93,7 @@ def put_alias(tx: Transaction, entity: Entity, alias: Alias, now: int) -> Entity
 
 
 def drop_alias(tx: Transaction, entity: Entity, alias_id: str, now: int) -> Entity:
-    """Take an alias from an entity."""
+    """Remove an alias from an entity."""
     kept = tuple(alias for alias in entity.aliases if alias.id != alias_id)
     after = msgspec.structs.replace(entity, aliases=kept, updated=now)
     put(tx, entity, after)
@@ -101,9 +101,10 @@ def drop_alias(tx: Transaction, entity: Entity, alias_id: str, now: int) -> Enti
 
 
 def merge(tx: Transaction, target: Entity, sources: Sequence[Entity], keep: frozenset[str], now: int) -> Entity:
-    """Move what the sources have to the target, and let the sources' ids stand for it.
+    """Merge the source entities into the target, so that their IDs resolve to the target.
 
-    Where both have an alias of one mount the one whose id is in `keep` stays. Raises BadRequest if neither is.
+    If two entities have an alias on the same mount, the alias whose ID is in `keep` is retained. Raises BadRequest
+    unless exactly one of the two is in `keep`.
     """
     before = target
     for source in sources:

@@ -1,4 +1,4 @@
-"""Changes groups, their members and their aliases, each function within one transaction over `identity/`."""
+"""Modify groups, their members and their aliases. Each function runs in one transaction over `identity/`."""
 
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol, TypeVar
@@ -14,43 +14,43 @@ from strongroom_storage.transaction import Transaction
 T = TypeVar("T")
 
 GROUPS_MAX: Final = 4096
-"""How many groups operators may put one entity into, and how many may be above one group.
+"""Maximum number of groups that operators may add one entity to, and of ancestors of one group.
 
-Each change of identity reads them for whoever is in them. What is stored always counts, however many there are, and so
-do the groups that an auth method names: a right or a denial that is passed over would be chance.
+These groups are read again for their members after each identity change. Stored memberships always apply, even above
+the limit, and so do the groups that an auth method reports: skipping some would drop arbitrary grants or denials.
 """
 
 
 class Lists(Protocol):
-    """The part of a view or a transaction that reading an index needs."""
+    """The subset of a view or transaction that is needed to read an index."""
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
-        """Names below a path."""
+        """List the names under a path."""
 
 
 class Reads(Lists, Protocol):
-    """The part of a view or a transaction that reading records needs."""
+    """The subset of a view or transaction that is needed to read records."""
 
     def get(self, path: str) -> bytes | None:
-        """The value under a path."""
+        """Return the value stored at a path."""
 
     def get_checked(self, path: str, decode: Callable[[bytes], T]) -> T | None:
-        """The decoded value under a path."""
+        """Return the decoded value stored at a path."""
 
 
 def get(source: Reads, group_id: str) -> Group | None:
-    """A group as the view or transaction sees it."""
+    """Return a group by ID, as the view or transaction sees it."""
     return source.get_checked(keys.GROUP + group_id, decode_group) if keys.is_id(group_id) else None
 
 
 def by_name(tx: Transaction, name: str) -> Group | None:
-    """A group by its name."""
+    """Return the group with this name, or None."""
     found = tx.get(keys.GROUP_NAME + keys.name_key(name))
     return None if found is None else get(tx, keys.split(found)[0])
 
 
 def new(tx: Transaction, now: int, name: str, kind: str) -> Group:
-    """A group that is not stored yet, with a name of its own if none is given."""
+    """Build a group without storing it. Generate a unique name if none is provided."""
     while not name:
         made = f"group_{random_bytes(4).hex()}"
         name = made if by_name(tx, made) is None else ""
@@ -58,7 +58,7 @@ def new(tx: Transaction, now: int, name: str, kind: str) -> Group:
 
 
 def put(tx: Transaction, before: Group | None, after: Group) -> None:
-    """Write a group and keep its indexes right. Raises BadRequest if the name is another's."""
+    """Write a group and update its indexes. Raise BadRequest if another group has its name or alias."""
     name_key = keys.name_key(after.name)
     holder = tx.get(keys.GROUP_NAME + name_key)
     if holder is not None and keys.split(holder)[0] != after.id:
@@ -78,7 +78,7 @@ def put(tx: Transaction, before: Group | None, after: Group) -> None:
 
 
 def delete(tx: Transaction, group: Group) -> None:
-    """Remove a group; its members stay."""
+    """Delete a group. Its member entities and groups are not deleted."""
     for entity_id in members(tx, group.id):
         leave(tx, group.id, entity_id)
     for child in children(tx, group.id):
@@ -92,27 +92,30 @@ def delete(tx: Transaction, group: Group) -> None:
 
 
 def members(source: Lists, group_id: str) -> list[str]:
-    """Ids of the entities in a group."""
+    """Return the IDs of a group's member entities."""
     return source.list_page(f"{keys.GROUP_MEMBER}{group_id}/")
 
 
 def children(source: Lists, group_id: str) -> list[str]:
-    """Ids of the groups in a group."""
+    """Return the IDs of a group's member groups."""
     return source.list_page(f"{keys.GROUP_CHILD}{group_id}/")
 
 
 def parents(source: Lists, group_id: str) -> list[str]:
-    """Ids of the groups that a group is in."""
+    """Return the IDs of a group's parent groups."""
     return source.list_page(f"{keys.GROUP_PARENT}{group_id}/")
 
 
 def direct(source: Lists, entity_id: str) -> list[str]:
-    """Ids of the groups that an entity is in by itself."""
+    """Return the IDs of the groups that an entity is a direct member of."""
     return source.list_page(f"{keys.ENTITY_GROUP}{entity_id}/")
 
 
 def ancestors(source: Lists, group_ids: Iterable[str]) -> list[str]:
-    """Ids of all groups above these, these left out unless one is above another; sorted."""
+    """Return the sorted IDs of all ancestors of these groups.
+
+    One of the input groups is included only if it is an ancestor of another.
+    """
     above: set[str] = set()
     pending = list(group_ids)
     while pending:
@@ -124,21 +127,21 @@ def ancestors(source: Lists, group_ids: Iterable[str]) -> list[str]:
 
 
 def join(tx: Transaction, group_id: str, entity_id: str) -> None:
-    """Make an entity a member."""
+    """Add an entity to a group."""
     tx.put(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}", keys.PRESENT)
     tx.put(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}", keys.PRESENT)
     tx.put(keys.ENTITY_JOINED + entity_id, keys.PRESENT)
 
 
 def leave(tx: Transaction, group_id: str, entity_id: str) -> None:
-    """End a membership."""
+    """Remove an entity from a group."""
     tx.delete(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}")
     tx.delete(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}")
     tx.put(keys.ENTITY_JOINED + entity_id, keys.PRESENT)
 
 
 def leave_some(tx: Transaction, group_id: str, limit: int) -> bool:
-    """End some of a group's memberships, so that one transaction need not end them all; false if none is left."""
+    """Remove up to `limit` members from a group, to bound the transaction's size. Return True if more may remain."""
     page = tx.list_page(f"{keys.GROUP_MEMBER}{group_id}/", limit=limit)
     for entity_id in page:
         leave(tx, group_id, entity_id)
@@ -146,25 +149,25 @@ def leave_some(tx: Transaction, group_id: str, limit: int) -> bool:
 
 
 def leave_all(tx: Transaction, entity_id: str) -> None:
-    """End all memberships of an entity that goes."""
+    """Remove all group memberships of an entity that is being deleted."""
     for group_id in direct(tx, entity_id):
         leave(tx, group_id, entity_id)
     tx.delete(keys.ENTITY_JOINED + entity_id)
 
 
 Change = tuple[str, bool]
-"""An entity, and whether it joins or leaves."""
+"""An entity ID, and whether the entity joins (True) or leaves (False) the group."""
 
 
 def member_changes(tx: Transaction, group_id: str, entity_ids: Iterable[str]) -> list[Change]:
-    """The changes that make exactly these entities the members: first removals, then additions."""
+    """Return the changes that set a group's members to exactly these entities: removals first, then additions."""
     wanted, present = set(entity_ids), set(members(tx, group_id))
     left, joined = sorted(present - wanted), sorted(wanted - present)
     return [*((entity_id, False) for entity_id in left), *((entity_id, True) for entity_id in joined)]
 
 
 def change_members(tx: Transaction, group_id: str, changes: Iterable[Change]) -> None:
-    """Let entities join and leave. Raises BadRequest if one is not there, or would be in too many groups."""
+    """Apply membership changes. Raise BadRequest if an added entity does not exist or would be in too many groups."""
     for entity_id, joins in changes:
         if not joins:
             leave(tx, group_id, entity_id)
@@ -177,16 +180,19 @@ def change_members(tx: Transaction, group_id: str, changes: Iterable[Change]) ->
 
 
 def _is_full(tx: Transaction, entity_id: str) -> bool:
-    """Whether an entity can be put into no more groups. Most were never in any, which one key tells."""
+    """Return whether an entity has reached the group limit.
+
+    Most entities have never been in a group, which a single key lookup shows.
+    """
     if tx.get(keys.ENTITY_JOINED + entity_id) is None:
         return False
     return len(tx.list_page(f"{keys.ENTITY_GROUP}{entity_id}/", limit=GROUPS_MAX)) == GROUPS_MAX
 
 
 def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> None:
-    """Make exactly these groups the members.
+    """Set a group's member groups to exactly these.
 
-    Raises BadRequest if a group would be in itself, or in too many others.
+    Raises BadRequest if that would create a cycle or give a group too many ancestors.
     """
     wanted, present = set(child_ids), set(children(tx, group_id))
     above = {group_id, *ancestors(tx, [group_id])}
@@ -202,9 +208,10 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
 
 
 def external_changes(source: Reads, accessor: str, entity_id: str, names: Iterable[str]) -> tuple[list[str], list[str]]:
-    """Ids of groups that an entity must join, and leave, to be in exactly the external ones that a mount names.
+    """Return the IDs of the groups to join and to leave, so that an entity is in the external groups a mount reports.
 
-    One without an alias is to be left: no mount names it any more, and operators cannot take anybody out.
+    The entity also leaves external groups that have no alias: no mount reports them any more, and operators cannot
+    remove their members.
     """
     wanted: set[str] = set()
     for name in names:
@@ -223,7 +230,7 @@ def external_changes(source: Reads, accessor: str, entity_id: str, names: Iterab
 
 
 def set_external(tx: Transaction, accessor: str, entity_id: str, names: Iterable[str]) -> None:
-    """Make an entity a member of exactly the external groups that a mount names."""
+    """Set an entity's external group memberships for a mount to exactly the groups that the mount reports."""
     joined, left = external_changes(tx, accessor, entity_id, names)
     for group_id in left:
         leave(tx, group_id, entity_id)

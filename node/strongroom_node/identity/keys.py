@@ -1,16 +1,16 @@
-"""The keys of identity's records, below `identity/`.
+"""Storage keys of identity records, under `identity/`.
 
 entity/id/<id>                      record
-entity/name/<name>                  id | name as given
-entity/merged/<id>                  id of the entity that took it in
+entity/name/<name>                  ID | name in its original case
+entity/merged/<id>                  ID of the entity that it was merged into
 entity/group/<id>/<group>           the entity's groups
 entity/joined/<id>                  written whenever the entity joins or leaves a group
-alias/id/<id>                       id of the entity
-alias/name/<accessor>/<name>        id | id of the entity
+alias/id/<id>                       ID of the entity
+alias/name/<accessor>/<name>        ID | ID of the entity
 group/id/<id>, group/name/<name>    as for entities
-group/member/<id>/<entity>          the group's entities
-group/child/<id>/<group>            the group's groups
-group/parent/<id>/<group>           the groups that the group is in
+group/member/<id>/<entity>          the group's member entities
+group/child/<id>/<group>            the group's member groups
+group/parent/<id>/<group>           the group's parent groups
 group-alias/id/<id>, group-alias/name/<accessor>/<name>
 """
 
@@ -34,17 +34,17 @@ GROUP_ALIAS: Final = "group-alias/id/"
 GROUP_ALIAS_NAME: Final = "group-alias/name/"
 
 PRESENT: Final = b"1"
-"""The value of keys that matter by being there."""
+"""Placeholder value for keys whose existence is all that matters."""
 
 _NAME_BYTES_MAX: Final = 200
 _UUID_CHARACTERS: Final = 36
 
 
 def name_key(name: str) -> str:
-    """A name as one segment of a key. Names that differ in case only have the same key, others never.
+    """Encode a name as one key segment. Two names share a key only if they differ in case alone.
 
-    Long names become a hash behind a mark that quoting cannot give, so that nobody can choose a name whose key is
-    another's.
+    A long name is hashed and given a prefix that percent-encoding never produces, so that a caller cannot choose a name
+    that collides with another name's key.
     """
     one = lowered(name)
     quoted = quote(one, safe="", errors="surrogatepass")
@@ -54,30 +54,30 @@ def name_key(name: str) -> str:
 
 
 def lowered(text: str) -> str:
-    """The name in lower case, but for letters that could not be told from others then, such as the Kelvin sign.
+    """Lowercase a name, except for letters that would then collide with other letters, such as the Kelvin sign.
 
-    `sdk.spelling.folded` is for names in paths, where such letters may count as one.
+    For names in paths, where such letters may be treated as equal, use `sdk.spelling.folded`.
     """
     return text.lower() if text.isascii() else "".join([_lowered(character) for character in text])
 
 
 def _lowered(character: str) -> str:
-    """Lower case where upper case leads back: the Kelvin sign would become a `k`, and its bearer another person."""
+    """Lowercase a character only if that is reversible: the Kelvin sign would become `k` and match another user."""
     lower = character.lower()
     return lower if lower.upper() == character else character
 
 
 def is_id(text: str) -> bool:
-    """True if the text may be an id: nothing else may become part of a key."""
+    """Return whether the string has the form of an ID. Other strings must not be used as IDs in a storage key."""
     return len(text) == _UUID_CHARACTERS and text.isascii() and text.replace("-", "").isalnum()
 
 
 def pair(first: str, second: str) -> bytes:
-    """An id and another text in one value."""
+    """Pack an ID and a second string into one value."""
     return (first + second).encode()
 
 
 def split(value: bytes) -> tuple[str, str]:
-    """The two parts of `pair`."""
+    """Split a value built by `pair` into its two parts."""
     text = value.decode()
     return text[:_UUID_CHARACTERS], text[_UUID_CHARACTERS:]

@@ -1,8 +1,8 @@
-"""User lockout: after too many failed logins a user cannot log in for a while, even with the right password.
+"""User lockout: after too many failed logins, a user is temporarily denied even with the correct password.
 
-The state is in memory and belongs to the active node, where all logins are decided. It is bounded: a flood of made-up
-names pushes out the oldest counters, never a lock that is in force, and 50,000 names take longer to hash than the
-counting window lasts.
+The state is in memory on the active node, which handles all logins. It is bounded: a flood of invented names evicts the
+oldest counters, not the active lockouts, which have their own limit. Hashing passwords for 50,000 names takes longer
+than the counter reset interval.
 """
 
 from collections import OrderedDict
@@ -19,12 +19,12 @@ COUNTERS_MAX: Final = 50_000
 LOCKS_MAX: Final = 50_000
 
 User = tuple[str, str]
-"""Accessor of the mount, and alias in lower case without accents: some methods take a name in any of its spellings."""
+"""Mount accessor and alias, case-folded and without accents: some auth methods accept all such variants of a name."""
 
 
 @dataclass(frozen=True, slots=True)
 class LockoutRule:
-    """How a mount locks out. Durations are seconds."""
+    """The lockout settings of a mount. Durations are in seconds."""
 
     threshold: int = 5
     duration: float = 900.0
@@ -32,7 +32,7 @@ class LockoutRule:
     disabled: bool = False
 
     def changed(self, given: Mapping[str, Any]) -> "LockoutRule":
-        """The rule with what a configuration gives, under Vault's names; what cannot be read is passed over."""
+        """Return a copy with the overrides from a configuration that uses Vault's names. Ignore invalid values."""
         return LockoutRule(
             threshold=max(1, int(_seconds(given, "lockout_threshold", self.threshold))),
             duration=_seconds(given, "lockout_duration", self.duration),
@@ -58,38 +58,38 @@ def describe_lockout(stored: Mapping[str, Any]) -> dict[str, int | bool]:
 
 @dataclass(frozen=True, slots=True)
 class Failures:
-    """Wrong passwords so far, and when the last one was (Unix seconds)."""
+    """The number of failed logins, and the time of the last one (Unix seconds)."""
 
     count: int
     last: float
 
 
 def count_failure(rule: LockoutRule, before: Failures | None, now: float) -> Failures:
-    """The count after one more failure; it begins anew when there was none for a while."""
+    """Add one failure to the count, or restart the count if the counter reset interval has passed."""
     if before is None or now - before.last >= rule.counter_reset:
         return Failures(1, now)
     return Failures(before.count + 1, now)
 
 
 class Lockout:
-    """Counts failures by mount and alias, and refuses the locked ones.
+    """Failed login counters and lockouts, by mount and alias.
 
-    `now` gives Unix seconds; `server` is the configuration for all mounts, keyed by type or by "all".
+    `now` returns Unix seconds. `server` is the server-wide configuration, keyed by auth method type or by "all".
     """
 
     def __init__(self, now: Callable[[], float], server: Mapping[str, Any] | None = None) -> None:
-        """Nobody is locked out."""
+        """Start with no counters and no lockouts."""
         self._now = now
         self.server = server or {}
         self._failures: OrderedDict[User, Failures] = OrderedDict()
         self._locked: OrderedDict[User, float] = OrderedDict()
 
     def configure(self, server: Mapping[str, Any]) -> None:
-        """Take another configuration for all mounts."""
+        """Replace the server-wide configuration."""
         self.server = server
 
     def rule(self, mount: Mount) -> LockoutRule:
-        """The lockout settings of a mount: its own, else those of its type, else the server's."""
+        """Return a mount's lockout settings. Its own take precedence over those of its type, then those for "all"."""
         rule = LockoutRule()
         for given in (self.server.get("all"), self.server.get(mount.type), mount.config.user_lockout):
             if given:
@@ -97,7 +97,7 @@ class Lockout:
         return rule
 
     def check(self, mount: Mount, alias: str) -> None:
-        """Raise PermissionDenied if the user is locked out. To be called before the login is tried."""
+        """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
         user = _user(mount.accessor, alias)
         until = self._locked.get(user)
         if until is None:
@@ -108,10 +108,10 @@ class Lockout:
             raise PermissionDenied
 
     def failed(self, mount: Mount, alias: str) -> None:
-        """Count a wrong password.
+        """Record a failed login.
 
-        Raises PermissionDenied if the user was locked out while this login was under way: else whoever sends many
-        at once would learn which of them was right.
+        Raises PermissionDenied if the user was locked out while this login was in flight. Otherwise an attacker who
+        sends many guesses concurrently would learn which one was correct.
         """
         self.check(mount, alias)
         rule = self.rule(mount)
@@ -127,17 +127,17 @@ class Lockout:
             self._failures.popitem(last=False)
 
     def succeeded(self, mount: Mount, alias: str) -> None:
-        """Forget what was counted. Raises PermissionDenied as `failed` does."""
+        """Reset the user's failure counter. Raise PermissionDenied if the user was locked out in the meantime."""
         self.check(mount, alias)
         self._failures.pop(_user(mount.accessor, alias), None)
 
     def unlock(self, accessor: str, alias: str) -> None:
-        """Let a user try again."""
+        """Clear a user's lockout and failure counter."""
         self._locked.pop(_user(accessor, alias), None)
         self._failures.pop(_user(accessor, alias), None)
 
     def locked(self, now: float) -> dict[str, list[str]]:
-        """Locked aliases by mount accessor."""
+        """Return the locked-out aliases by mount accessor."""
         found: dict[str, list[str]] = {}
         for (accessor, alias), until in self._locked.items():
             if until > now:
@@ -145,7 +145,7 @@ class Lockout:
         return found
 
     def forget_mount(self, accessor: str) -> None:
-        """Drop what is known of a mount's users."""
+        """Delete the counters and lockouts of a mount's users."""
         for known in (self._failures, self._locked):
             for user in [user for user in known if user[0] == accessor]:
                 del known[user]
@@ -160,7 +160,7 @@ class Lockout:
 
 
 def _user(accessor: str, alias: str) -> User:
-    """Each spelling that a directory takes for the same name would have its own tries."""
+    """Normalize the alias, so that variants that a directory treats as one name share one failure counter."""
     return accessor, without_accents(fold_case(alias))
 
 

@@ -4,10 +4,11 @@ import msgspec
 
 
 class Alias(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What an auth method calls an entity, or what it calls a group. `owner` is the id of that entity or group.
+    """The name of an entity or group in an auth method. `owner` is the ID of that entity or group.
 
-    `metadata` comes from the auth method at each login, `custom_metadata` from the operator. `spelling` is the name as
-    the method says it, `name` if it is empty: one that differs from it in case is another caller's.
+    `metadata` comes from the auth method at each login, `custom_metadata` from the operator. `spelling` is the name in
+    the exact case that the auth method reports, and defaults to `name` if empty. A name that differs from it only in
+    case belongs to a different caller.
     """
 
     id: str
@@ -25,7 +26,7 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One caller, however it logs in. Of each mount it has at most one alias."""
+    """One caller across all auth methods. An entity has at most one alias per mount."""
 
     id: str
     name: str
@@ -38,15 +39,15 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     aliases: tuple[Alias, ...] = ()
 
     def alias_of(self, accessor: str) -> Alias | None:
-        """The alias of one mount."""
+        """Return the entity's alias on a mount, or None."""
         return next((alias for alias in self.aliases if alias.mount_accessor == accessor), None)
 
 
 class Group(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A named set of entities and groups; members are in indexes of their own, so that a group may be large.
+    """A named set of entities and groups. Members are stored in separate indexes, so that a group can be large.
 
-    `members_given` and `groups_given` tell an empty list from one that was never set. An external group has an alias,
-    and its members are whom the auth method says.
+    `members_given` and `groups_given` distinguish an empty list from one that was never set. An external group has an
+    alias, and the auth method determines its members.
     """
 
     id: str

@@ -1,4 +1,4 @@
-"""Looks up entities and their policies for requests, and updates them at logins."""
+"""Look up entities and their policies for requests, and update them at login."""
 
 from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
@@ -21,16 +21,16 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
 
 STANDINGS_MAX: Final = 10_000
-"""Entities whose standing is kept; about 1 KiB each."""
+"""Maximum number of entities with a cached `Standing`; about 1 KiB each."""
 _PAGE: Final = 500
-"""Aliases that one transaction forgets."""
+"""Number of aliases that one transaction deletes."""
 
 _log = structlog.get_logger("identity")
 
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """Everything that a request needs to know of its entity."""
+    """What a request needs from its entity: whether it is active, its policies and its template values."""
 
     is_active: bool
     policies: tuple[str, ...] = ()
@@ -41,7 +41,7 @@ _NOBODY: Final = Standing(is_active=False)
 
 
 class _Kept:
-    """A standing, and what it was found from; right at `generation`."""
+    """A cached `Standing` with the inputs it was computed from; valid at `generation`."""
 
     __slots__ = ("entity", "generation", "joined", "standing")
 
@@ -53,16 +53,16 @@ class _Kept:
 
 
 class IdentityStore:
-    """Entities, aliases and groups below `identity/`.
+    """Entities, aliases and groups under `identity/`.
 
-    Standings are kept. While nothing was applied nothing is asked, and while nothing of identity changed, as
-    `generation("identity")` tells, no more than that. Then the entity's own records are looked at; a changed group
-    (`generation("groups")`) ends all standings. `now` gives Unix seconds.
+    Each entity's `Standing` is cached. While the store's epoch is unchanged, the cache needs no validation. After that,
+    `generation("identity")` shows whether any identity record has changed, and only then are the entity's own records
+    checked. A change to a group (`generation("groups")`) invalidates the whole cache. `now` returns Unix seconds.
     """
 
     def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
-        """Nothing is read before the barrier is open."""
-        self.oidc = barrier.view("oidc/")  # not below identity/: codes come and go, standings stay
+        """Read nothing yet, because the barrier may still be sealed."""
+        self.oidc = barrier.view("oidc/")  # outside identity/, so OIDC codes do not invalidate the cache
         self._barrier = barrier
         self.view = barrier.view("identity/")
         self.mfa = MFAStore(barrier, now)
@@ -71,25 +71,25 @@ class IdentityStore:
         self._epoch = self._generation = self._groups_generation = -1
 
     def now(self) -> int:
-        """Microseconds since the epoch."""
+        """Return the current time in microseconds since the epoch."""
         return micros(self._clock())
 
-    # --- what the pipeline asks ----------------------------------------------------------------------
+    # --- queries from the request pipeline -----------------------------------------------------------
 
     def is_active(self, entity_id: str) -> bool:
-        """False if the entity is disabled or gone: its tokens are good for nothing."""
+        """Return False if the entity is disabled or deleted, in which case its tokens are unusable."""
         return self._standing(entity_id).is_active
 
     def policies_for(self, entity_id: str) -> tuple[str, ...]:
-        """Policies of the entity and of all its groups, sorted."""
+        """Return the sorted policies of the entity and all its groups."""
         return self._standing(entity_id).policies
 
     def template_context(self, entity_id: str) -> IdentityContext | None:
-        """The values for templates in policies."""
+        """Return the entity's values for policy templates."""
         return self._standing(entity_id).context
 
     def entity_info(self, entity_id: str) -> dict[str, Any] | None:
-        """The part of an entity that engines may see."""
+        """Return the entity data that engines may see."""
         entity = self.entity(entity_id)
         if entity is None:
             return None
@@ -114,13 +114,14 @@ class IdentityStore:
         former_names: Sequence[str] = (),
         custom_metadata: Mapping[str, str] | None = None,
     ) -> str:
-        """Id of the entity that a mount knows under a name; made if there is none.
+        """Return the ID of the entity that has this alias on the mount, creating the entity if needed.
 
-        An alias of a former name takes the new one if its last login had the same metadata, which tells who that was.
-        `custom_metadata` is merged into that of the alias.
+        An alias under one of `former_names` is renamed if its last login had the same metadata, which identifies the
+        user. `custom_metadata` is merged into the alias's custom metadata.
 
-        Writes only if something changes: a new alias, other metadata, other external groups. A name that somebody typed
-        may be in any case; for another one raises PermissionDenied if the method said it in another case before.
+        Writes only if the alias is new, or its metadata or external groups have changed. A name that the user typed
+        (`is_typed`) may be in any case. For any other name, raises PermissionDenied if the auth method previously
+        reported it in a different case.
         """
         wanted, spelling = dict(metadata or {}) or None, "" if is_typed else alias_name
         known = self.by_alias(mount.accessor, alias_name)
@@ -133,11 +134,11 @@ class IdentityStore:
             entity = self._login(tx, mount, alias_name, spelling, wanted, custom_metadata)
             groups.set_external(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
-            await stand()  # another login has just written the same, and what comes next reads what is applied
+            await stand()  # a concurrent login wrote the same data; wait until it is applied and readable
         return entity.id
 
     async def follow_groups(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> None:
-        """Make an entity a member of exactly the external groups that a mount names; nothing if it has ended."""
+        """Synchronize an entity's external groups with those that a mount reports. Ignore a deleted entity."""
         entity = self.entity(entity_id)
         if entity is None or not self._moves(mount, entity.id, group_aliases):
             return
@@ -152,9 +153,10 @@ class IdentityStore:
     def _rename(
         self, tx: Transaction, mount: Mount, name: str, former_names: Sequence[str], metadata: dict[str, str] | None
     ) -> None:
-        """Give a caller's alias their present name, unless that has one.
+        """Rename a caller's alias to the current name, unless an alias with that name exists.
 
-        Case does not count: who types their name in another would leave behind what their entity is denied.
+        The comparison ignores case. Otherwise a user could escape their entity's deny policies by typing their name in
+        a different case.
         """
         if entities.by_alias(tx, mount.accessor, name) is not None:
             return
@@ -186,8 +188,8 @@ class IdentityStore:
             alias = entities.new_alias(entity.id, mount.accessor, mount.type, name, now)
             alias = msgspec.structs.replace(alias, local=mount.local)
         elif spelling and (alias.spelling or alias.name) != spelling:
-            # Names are compared without case, as in Vault. Where a method tells callers apart by it, one of them
-            # would get what the other may do. An alias that no login has made is spelled as the operator wrote it.
+            # Names are case-insensitive, as in Vault. If an auth method distinguishes callers by case, one of them
+            # would get the other's permissions. Before its first login, an alias has the case that the operator used.
             _log.warning("login refused, its name is another caller's but for case", mount=mount.path, alias=alias.id)
             raise PermissionDenied("another caller of this auth method has this name in another case")
         after = _after_login(alias, spelling, metadata, custom_metadata)
@@ -196,7 +198,7 @@ class IdentityStore:
         return entities.put_alias(tx, entity, msgspec.structs.replace(after, updated=now), now)
 
     async def forget_mount(self, accessor: str) -> None:
-        """Drop the aliases of a mount that goes; entities and groups stay."""
+        """Delete the aliases of a mount that is being disabled. Their entities and groups remain."""
         while self.view.list_page(f"{keys.ALIAS_NAME}{accessor}/", limit=1):
             with self.view.transaction() as tx:
                 for name in tx.list_page(f"{keys.ALIAS_NAME}{accessor}/", limit=_PAGE):
@@ -218,7 +220,7 @@ class IdentityStore:
             await tx.commit()
 
     def count(self) -> int:
-        """How many entities there are."""
+        """Return the number of entities."""
         total, after = 0, ""
         while page := self.view.list_page(keys.ENTITY, after, 1000):
             total += len(page)
@@ -228,11 +230,11 @@ class IdentityStore:
     # --- reading -------------------------------------------------------------------------------------
 
     def entity_itself(self, entity_id: str) -> Entity | None:
-        """An entity by its own id."""
+        """Return the entity with exactly this ID, without following merges."""
         return self.view.get_checked(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
     def entity(self, entity_id: str) -> Entity | None:
-        """An entity by its id, or by the id of one that was merged into it: tokens still name that."""
+        """Return an entity by its ID or by the ID of an entity merged into it, which tokens may still carry."""
         found = self.entity_itself(entity_id)
         if found is None and keys.is_id(entity_id):
             target = self.view.get(keys.ENTITY_MERGED + entity_id)
@@ -241,51 +243,51 @@ class IdentityStore:
         return found
 
     def entity_by_name(self, name: str) -> Entity | None:
-        """An entity by its name."""
+        """Return the entity with this name, or None."""
         found = self.view.get(keys.ENTITY_NAME + keys.name_key(name))
         return None if found is None else self.entity(keys.split(found)[0])
 
     def by_alias(self, accessor: str, name: str) -> Entity | None:
-        """The entity that a mount knows under a name."""
+        """Return the entity that has this alias name on the mount, or None."""
         found = self.view.get(f"{keys.ALIAS_NAME}{accessor}/{keys.name_key(name)}")
         return None if found is None else self.entity(keys.split(found)[1])
 
     def by_alias_id(self, alias_id: str) -> Entity | None:
-        """The entity that has an alias."""
+        """Return the entity that has the alias with this ID, or None."""
         found = self.view.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
         return None if found is None else self.entity(found.decode())
 
     def group(self, group_id: str) -> Group | None:
-        """A group by its id."""
+        """Return the group with this ID, or None."""
         return self.view.get_checked(keys.GROUP + group_id, decode_group) if keys.is_id(group_id) else None
 
     def group_by_name(self, name: str) -> Group | None:
-        """A group by its name."""
+        """Return the group with this name, or None."""
         found = self.view.get(keys.GROUP_NAME + keys.name_key(name))
         return None if found is None else self.group(keys.split(found)[0])
 
     def group_by_alias(self, accessor: str, name: str) -> Group | None:
-        """The external group that a mount knows under a name."""
+        """Return the external group that has this alias name on the mount, or None."""
         found = self.view.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.name_key(name)}")
         return None if found is None else self.group(keys.split(found)[1])
 
     def group_by_alias_id(self, alias_id: str) -> Group | None:
-        """The external group that has an alias."""
+        """Return the external group that has the alias with this ID, or None."""
         found = self.view.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
         return None if found is None else self.group(found.decode())
 
     def group_ids(self, entity_id: str) -> tuple[list[str], list[str]]:
-        """Ids of the groups an entity is in: by itself, and through other groups."""
+        """Return the IDs of an entity's direct groups and of its inherited groups."""
         direct = groups.direct(self.view, entity_id)
         mine = frozenset(direct)
         return direct, [group_id for group_id in groups.ancestors(self.view, direct) if group_id not in mine]
 
     def groups_of(self, entity_id: str) -> list[Group]:
-        """All groups an entity is in."""
+        """Return all direct and inherited groups of an entity."""
         direct, inherited = self.group_ids(entity_id)
         return [group for group_id in (*direct, *inherited) if (group := self.group(group_id)) is not None]
 
-    # --- standings -----------------------------------------------------------------------------------
+    # --- cached entity status ------------------------------------------------------------------------
 
     def _standing(self, entity_id: str) -> Standing:
         epoch = self._barrier.backend.epoch

@@ -1,1 +1,1 @@
-"""Tokens: forms, records, batch tokens, roles, lifetimes and the tree of parents and children."""
+"""Tokens: formats, records, batch tokens, roles, TTLs and the tree of parent and child tokens."""

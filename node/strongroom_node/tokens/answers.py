@@ -1,4 +1,4 @@
-"""How a token is shown."""
+"""Format tokens for API responses."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from strongroom_node.tokens.ttl import remaining
 
 
 def auth(entry: TokenEntry, token: str, identity_policies: tuple[str, ...]) -> Auth:
-    """The `auth` block of an answer that hands out or renews a token; `token` is empty where it must not be shown."""
+    """Build the `auth` block for a created or renewed token. Pass an empty `token` if it must not be disclosed."""
     return Auth(
         client_token=token,
         accessor=entry.accessor,
@@ -30,7 +30,7 @@ def auth(entry: TokenEntry, token: str, identity_policies: tuple[str, ...]) -> A
 
 
 def description(entry: TokenEntry, token: str, identity_policies: tuple[str, ...], now: float) -> dict[str, Any]:
-    """What a lookup answers."""
+    """Build the data of a token lookup response."""
     data: dict[str, Any] = {
         "accessor": entry.accessor,
         "creation_time": int(entry.creation_time),
@@ -49,7 +49,7 @@ def description(entry: TokenEntry, token: str, identity_policies: tuple[str, ...
         "type": entry.type,
     }
     if entry.lease_id or entry.type == "batch":
-        # The first root token has no lease, and so nothing to say about one.
+        # The initial root token has no lease, so it has no lease fields.
         data["issue_time"] = timestamp(entry.creation_time)
         data["renewable"] = entry.renewable
     if entry.last_renewal:
@@ -68,5 +68,5 @@ def description(entry: TokenEntry, token: str, identity_policies: tuple[str, ...
 
 
 def timestamp(at: float) -> str | None:
-    """A point in time in RFC 3339; None for none."""
+    """Format Unix seconds as RFC 3339. Return None for 0."""
     return format_micros(micros(at)) if at else None

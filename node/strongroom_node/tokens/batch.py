@@ -1,8 +1,9 @@
 """Batch tokens: all data is encrypted in the token itself, and nothing is stored.
 
 `hvb.` | unpadded base64url of: version (1) | salt (16) | nonce (12) | AES-256-GCM of the packed claims | tag (16).
-Each token has its own key, HMAC-SHA256 of the salt under the cluster's batch key, so that the number of tokens does not
-wear the cipher out. The batch key lies behind the barrier: every unsealed node can read and make these tokens.
+Each token has its own key, the HMAC-SHA256 of the salt under the cluster's batch key, so that the number of tokens does
+not count toward the usage limit of an AES-GCM key. The batch key is stored behind the barrier: every unsealed node can
+decrypt and create these tokens.
 """
 
 import base64
@@ -30,7 +31,7 @@ _CONTEXT: Final = b"strongroom batch token\x01"
 
 
 class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a batch token carries. Times are Unix seconds, durations seconds; `parent` is a salted id."""
+    """The contents of a batch token. Times are Unix seconds, durations are seconds, and `parent` is a salted ID."""
 
     parent: str = ""
     policies: tuple[str, ...] = ()
@@ -50,12 +51,12 @@ _DECODER = msgspec.msgpack.Decoder(Claims)
 
 
 def new_key() -> bytes:
-    """A fresh batch key. A rekey makes another one, and ends all batch tokens of the one before."""
+    """Generate a batch key. A rekey replaces this key, which invalidates all existing batch tokens."""
     return random_bytes(KEY_BYTES)
 
 
 def seal(key: bytes, entry: TokenEntry) -> str:
-    """The batch token that says what the entry says. Raises BadRequest if it would be too long to be sent."""
+    """Encrypt an entry into a batch token. Raise BadRequest if the token would exceed the length limit."""
     claims = Claims(
         parent=entry.parent,
         policies=entry.policies,
@@ -78,7 +79,7 @@ def seal(key: bytes, entry: TokenEntry) -> str:
 
 
 def unseal(key: bytes, token: str, token_key: str) -> TokenEntry | None:
-    """What a batch token says, or None if this cluster did not make it. Whether it has ended is the caller's to ask.
+    """Decrypt a batch token, or return None if this cluster did not issue it. The caller must check for expiry.
 
     `token_key` becomes the entry's key.
     """
@@ -97,7 +98,7 @@ def unseal(key: bytes, token: str, token_key: str) -> TokenEntry | None:
         claims = _DECODER.decode(packed)
     except (InvalidTag, msgspec.DecodeError):
         return None
-    # None is ever made, so who shows one has had the key.
+    # Root batch tokens are never issued, so this one would have been forged with a stolen key.
     return None if ROOT in claims.policies else _entry(claims, token_key)
 
 

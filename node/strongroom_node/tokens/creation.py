@@ -1,4 +1,4 @@
-"""Decides which properties a token may give to a token that it creates. No clock, no store."""
+"""Decide which properties a token may grant to a token that it creates. Uses no clock or storage."""
 
 import re
 from typing import Final
@@ -20,7 +20,7 @@ _DISPLAY_NAME_REFUSED: Final = re.compile(r"[^a-zA-Z0-9-]")
 
 
 class Asked(msgspec.Struct, frozen=True):
-    """What the caller asks for. Durations are seconds, 0 meaning unsaid; `entity_id` was found from its alias."""
+    """The parameters of a token creation request. Durations are in seconds; 0 means unset."""
 
     id: str = ""
     policies: tuple[str, ...] = ()
@@ -38,16 +38,19 @@ class Asked(msgspec.Struct, frozen=True):
 
     @property
     def needs_sudo(self) -> bool:
-        """True if sudo makes a difference to what is asked."""
+        """Return whether the sudo capability affects the outcome of this request."""
         return bool(self.id or self.policies or self.no_parent or self.period)
 
     def __repr__(self) -> str:
-        """Without the token."""
+        """Omit the token ID."""
         return f"<Asked {self.display_name or self.type}>"
 
 
 class Circumstances(msgspec.Struct, frozen=True):
-    """What the request knows besides: its path, and whether it may do what others may not."""
+    """The context of a token creation request: its path, sudo capability, TTL limits and time.
+
+    `entity_id` is the entity resolved from the requested alias.
+    """
 
     path: str
     is_orphan_path: bool
@@ -58,14 +61,14 @@ class Circumstances(msgspec.Struct, frozen=True):
 
 
 class Draft(msgspec.Struct, frozen=True):
-    """The token to be made, and what the caller should be told."""
+    """The token to create, and warnings for the caller."""
 
     entry: TokenEntry
     warnings: list[str]
 
 
 def asked(request: Request) -> Asked:
-    """Read the request. Raises BadRequest for what cannot be meant."""
+    """Parse a token creation request. Raise BadRequest for invalid values."""
     given = request.fields
     uses = given.get("num_uses", 0)
     if uses < 0:
@@ -88,19 +91,19 @@ def asked(request: Request) -> Asked:
 
 
 def require_parent(parent: TokenEntry | None) -> TokenEntry:
-    """The token that asks, if it may have children at all. Raises BadRequest."""
+    """Return the calling token. Raise BadRequest if it is not allowed to create child tokens."""
     if parent is None:
         raise BadRequest("parent token lookup failed: no parent found")
     if parent.type == "batch":
         raise BadRequest("batch tokens cannot create more tokens")
     if parent.num_uses:
-        # Else the child would outlive the limit.
+        # Otherwise a child token would bypass the parent's use limit.
         raise BadRequest("restricted use token cannot generate child tokens")
     return parent
 
 
 def require_alias(wish: Asked, role: TokenRole | None) -> str:
-    """The entity alias that is asked for, lower-cased, if the role allows it; empty if none is. Raises BadRequest."""
+    """Return the requested entity alias in lowercase, or "" if none. Raise BadRequest unless the role allows it."""
     if not wish.entity_alias:
         return ""
     if role is None:
@@ -112,7 +115,7 @@ def require_alias(wish: Asked, role: TokenRole | None) -> str:
 
 
 def draft(wish: Asked, parent: TokenEntry, role: TokenRole | None, around: Circumstances) -> Draft:
-    """Decide what token is made. Raises BadRequest for what is not allowed."""
+    """Determine the properties of the new token. Raise BadRequest if the request is not allowed."""
     kind = _type(wish, role)
     _require_id(wish.id, is_sudo=around.is_sudo)
     policies = _policies(wish, parent, role, is_sudo=around.is_sudo)
@@ -159,12 +162,12 @@ def _with_lifetime(
         return Draft(replace(entry, creation_ttl=ttl, expire_time=ends), warnings)
     if parent.creation_ttl:
         raise BadRequest("expiring root tokens cannot create non-expiring root tokens")
-    # A root token without end cannot be renewed, and is not bound to networks: it is the last way in.
+    # A non-expiring root token is not renewable and has no bound CIDRs: it is the access of last resort.
     return Draft(replace(entry, renewable=False, bound_cidrs=()), warnings)
 
 
 def _role_limits(wish: Asked, role: TokenRole | None) -> tuple[float, float, list[str]]:
-    """Explicit max TTL and period after the role had its say, and warnings where both spoke."""
+    """Return the explicit max TTL and period as limited by the role, with warnings if request and role both set one."""
     if role is None:
         return wish.explicit_max_ttl, wish.period, []
     warnings = []
@@ -201,7 +204,7 @@ def _type(wish: Asked, role: TokenRole | None) -> str:
         if value:
             raise BadRequest(f'batch tokens cannot have "{name}" set')
     if role is not None and role.limits:
-        # Nothing of a batch token is stored, so these limits would not hold.
+        # A batch token is not stored, so these limits could not be enforced.
         raise BadRequest(f'the role sets "{role.limits[0]}", which batch tokens cannot have: ask for type "service"')
     return "batch"
 
@@ -225,7 +228,7 @@ def _policies(wish: Asked, parent: TokenEntry, role: TokenRole | None, *, is_sud
     elif is_sudo:
         found = sanitized(wish.policies, add_default=not wish.no_default_policy)
     else:
-        # `default` gives nothing that has to be guarded, but only a parent that has it passes it on.
+        # `default` grants nothing sensitive, but a child inherits it only from a parent that has it.
         theirs = sanitized(parent.policies, add_default=False)
         if not set(sanitized(wish.policies, add_default=False)) <= set(theirs):
             raise BadRequest("child policies must be subset of parent")
@@ -269,7 +272,7 @@ def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, kind: str
     if ROOT not in policies:
         return
     if ROOT not in parent.policies:
-        # Sudo on auth/token/create must not be a way to root.
+        # Sudo on auth/token/create must not allow escalation to root.
         raise BadRequest("root tokens may not be created without parent token being root")
     if kind == "batch":
         raise BadRequest("batch tokens cannot be root tokens")
@@ -286,7 +289,7 @@ def _is_orphan(wish: Asked, role: TokenRole | None, around: Circumstances) -> bo
 
 
 def _bound_cidrs(parent: TokenEntry, role: TokenRole | None, *, is_orphan: bool) -> tuple[str, ...]:
-    """A role's networks, else the parent's: a child may not escape them, unless a role says so."""
+    """Return the role's bound CIDRs if there is a role. Otherwise a child token inherits those of its parent."""
     if role is not None:
         return role.token_bound_cidrs
     return () if is_orphan else parent.bound_cidrs
@@ -316,5 +319,5 @@ def _seconds(request: Request, name: str) -> float:
 
 
 def _quoted(names: tuple[str, ...]) -> str:
-    """A list as Go prints it with %q."""
+    """Format a list as Go does with %q."""
     return "[" + " ".join(f'"{name}"' for name in names) + "]"

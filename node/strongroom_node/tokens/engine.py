@@ -1,4 +1,4 @@
-"""The auth method `token/`: tokens that tokens make, look up, renew and revoke."""
+"""The `token/` auth method: create, look up, renew and revoke tokens."""
 
 import asyncio
 from typing import Final
@@ -20,28 +20,28 @@ from strongroom_node.tokens.store import require_renewable
 from strongroom_node.tokens.ttl import Grant, Wish, grant, lesser
 
 ACCESSORS_PAGE: Final = 200
-"""Accessors listed between two chances for other requests: some 5 ms."""
+"""Number of accessors listed before yielding to other requests; about 5 ms of work."""
 TIDY_STARTED: Final = (
     "Tidy operation successfully started. Any information from the operation will be printed to Vault's server logs."
 )
 TIDY_RUNNING: Final = "Tidy operation already in progress."
 
 
-# --- making
+# --- creating
 
 
 async def create(engine: TokenEngine, request: Request) -> Response:
-    """A child of the token that asks."""
+    """Create a child of the calling token."""
     return await _create(engine, request, None)
 
 
 async def create_orphan(engine: TokenEngine, request: Request) -> Response:
-    """A token without a parent."""
+    """Create a token without a parent."""
     return await _create(engine, request, None, is_orphan_path=True)
 
 
 async def create_by_role(engine: TokenEngine, request: Request) -> Response:
-    """A token within the limits of a role."""
+    """Create a token against a role."""
     name = request.get("role_name")
     role = engine.role(name)
     if role is None:
@@ -75,7 +75,7 @@ async def _create(
 
 
 async def lookup(engine: TokenEngine, request: Request) -> Response:
-    """A token's properties; the caller's own without a token."""
+    """Return the properties of a token, by default the calling token."""
     token = request.get("token", "") or request.token
     entry = request.auth if token == request.token and request.auth is not None else engine.store.lookup(token)
     if entry is None:
@@ -84,14 +84,14 @@ async def lookup(engine: TokenEngine, request: Request) -> Response:
 
 
 async def lookup_self(engine: TokenEngine, request: Request) -> Response:
-    """The caller's properties."""
+    """Return the properties of the calling token."""
     if request.auth is None:
         raise PermissionDenied
     return _described(engine, request.auth, request.token)
 
 
 async def lookup_accessor(engine: TokenEngine, request: Request) -> Response:
-    """A token's properties, but for the token itself."""
+    """Return the properties of the token with this accessor, without the token ID."""
     return _described(engine, _by_accessor(engine, request), "")
 
 
@@ -115,7 +115,7 @@ def _accessor(request: Request) -> str:
 
 
 async def list_accessors(engine: TokenEngine, request: Request) -> Response | None:
-    """Every accessor, or a page of them. A page goes on after the accessor that ended the last one."""
+    """List all accessors, or one page of them. A page starts after the last accessor of the previous page."""
     last, limit = request.page
     after = engine.store.accessor_name(last)
     found: list[str] = []
@@ -133,7 +133,7 @@ async def list_accessors(engine: TokenEngine, request: Request) -> Response | No
 
 
 async def renew(engine: TokenEngine, request: Request) -> Response:
-    """Give a token a new end."""
+    """Renew a token."""
     token = request.get("token", "")
     if not token:
         raise BadRequest("missing token ID")
@@ -144,14 +144,14 @@ async def renew(engine: TokenEngine, request: Request) -> Response:
 
 
 async def renew_self(engine: TokenEngine, request: Request) -> Response:
-    """Give the caller's token a new end."""
+    """Renew the calling token."""
     if request.auth is None:
         raise PermissionDenied
     return await _renew(engine, request, request.auth, request.token)
 
 
 async def renew_accessor(engine: TokenEngine, request: Request) -> Response:
-    """Give the token with an accessor a new end."""
+    """Renew the token with this accessor."""
     return await _renew(engine, request, _by_accessor(engine, request), "")
 
 
@@ -178,7 +178,7 @@ async def _renew(engine: TokenEngine, request: Request, entry: TokenEntry, token
 
 
 async def _wished(engine: TokenEngine, request: Request, entry: TokenEntry) -> Wish:
-    """The durations that a token should have today, by its role or by the auth method that gave it."""
+    """Return the TTL settings that currently apply to a token, from its role or the auth method that issued it."""
     same = Wish(ttl=entry.ttl, period=entry.period)
     if not entry.path.startswith("auth/token/"):
         params = await engine.support.renew_login(entry, request)
@@ -195,7 +195,7 @@ async def _wished(engine: TokenEngine, request: Request, entry: TokenEntry) -> W
 
 
 async def revoke(engine: TokenEngine, request: Request) -> None:
-    """Revoke a token with its children. An unknown one is as good as revoked."""
+    """Revoke a token and its children. An unknown token is treated as already revoked."""
     token = request.get("token", "")
     if not token:
         raise BadRequest("missing token ID")
@@ -205,14 +205,14 @@ async def revoke(engine: TokenEngine, request: Request) -> None:
 
 
 async def revoke_self(engine: TokenEngine, request: Request) -> None:
-    """Revoke the caller's token with its children."""
+    """Revoke the calling token and its children."""
     if request.auth is None:
         raise PermissionDenied
     await _revoke(engine, request.auth)
 
 
 async def revoke_accessor(engine: TokenEngine, request: Request) -> Response | None:
-    """Revoke the token with an accessor, and its children."""
+    """Revoke the token with this accessor and its children."""
     entry = engine.store.lookup_accessor(_accessor(request))
     if entry is None:
         return Response(warnings=["No token found with this accessor"])
@@ -244,8 +244,8 @@ def _require_revocable(entry: TokenEntry) -> None:
         raise BadRequest("batch tokens cannot be revoked")
 
 
-async def tidy(engine: TokenEngine, request: Request) -> Response:  # noqa: ARG001  -- the shape of a handler
-    """Start tidying up after errors of the past."""
+async def tidy(engine: TokenEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
+    """Start a background cleanup of dangling token data."""
     started = engine.support.start_tidy("tokens")
     return Response(warnings=[TIDY_STARTED if started else TIDY_RUNNING], status=202)
 
@@ -329,4 +329,4 @@ ENGINE = EngineType(
     built_in_mount_only=True,
     help="The token credential backend is always enabled and built in.",
 )
-"""The declaration; the core puts `TokenEngine` with its store and support in the place of `make`."""
+"""The engine declaration. The core replaces `make` with a `TokenEngine` that has its store and support."""

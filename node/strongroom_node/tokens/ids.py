@@ -1,4 +1,4 @@
-"""The formats of tokens and accessors, and the salted ids under which they are stored."""
+"""The formats of tokens and accessors, and the salted IDs under which they are stored."""
 
 from hashlib import blake2b
 from typing import Final
@@ -9,38 +9,38 @@ SERVICE_PREFIX: Final = "hvs."
 BATCH_PREFIX: Final = "hvb."
 
 RANDOM_CHARACTERS: Final = 24
-"""24 letters and digits carry 142 bits: beyond guessing whatever the number of tokens."""
+"""24 letters and digits carry 142 bits, which cannot be guessed however many tokens exist."""
 
 SALT_BYTES: Final = 32
 TOKEN_CHARACTERS_MAX: Final = 8192
-"""Longer texts are no tokens; a batch token with much metadata stays well below."""
+"""Longer strings are rejected as tokens. A batch token with a lot of metadata stays well below this limit."""
 
 _ACCESSOR_DOMAIN: Final = b"accessor\x00"
 
 
 def new_service_token() -> str:
-    """A fresh service token."""
+    """Generate a service token."""
     return SERVICE_PREFIX + random_base62(RANDOM_CHARACTERS)
 
 
 def new_accessor() -> str:
-    """A fresh token accessor."""
+    """Generate a token accessor."""
     return random_base62(RANDOM_CHARACTERS)
 
 
 def new_salt() -> bytes:
-    """A fresh salt; a cluster makes one in its life."""
+    """Generate a salt. A cluster does this only once."""
     return random_bytes(SALT_BYTES)
 
 
 def salted_id(salt: bytes, token: str) -> str:
-    """The key a token is stored under: `h` and keyed BLAKE2b-256 (RFC 7693, section 2.9) in hexadecimal.
+    """Return a token's storage key: `h` followed by its keyed BLAKE2b-256 (RFC 7693, section 2.9) in hexadecimal.
 
-    Whoever reads the store finds no token in it, and looking a token up by this key tells nothing by its timing.
+    Reading the store therefore reveals no tokens, and the timing of a lookup by this key leaks nothing.
     """
     return "h" + blake2b(token.encode("utf-8", "surrogatepass"), key=salt, digest_size=32).hexdigest()
 
 
 def salted_accessor(salt: bytes, accessor: str) -> str:
-    """The key an accessor is stored under. Never equal to the salted id of the same text as a token."""
+    """Return an accessor's storage key. It never equals the salted ID of a token with the same string."""
     return blake2b(_ACCESSOR_DOMAIN + accessor.encode("utf-8", "surrogatepass"), key=salt, digest_size=32).hexdigest()

@@ -1,4 +1,4 @@
-"""The token of a login: what an auth method wishes, cut to what is allowed. Pure."""
+"""Build the token for a login from the auth method's parameters, within the allowed limits. No I/O."""
 
 from typing import Final
 
@@ -16,7 +16,7 @@ _FORCED: Final = ("service", "batch")
 
 
 class Place(msgspec.Struct, frozen=True):
-    """Where somebody logs in: the request's path, and the token type and limits of the mount."""
+    """The context of a login: the request path, and the mount's token type and TTL limits."""
 
     path: str
     token_type: str
@@ -24,7 +24,7 @@ class Place(msgspec.Struct, frozen=True):
 
 
 def draft(login: Login, entity_id: str, identity_policies: tuple[str, ...], place: Place, now: float) -> Draft:
-    """The token to be made. Raises BadRequest for policies that a login may not give."""
+    """Determine the properties of a login's token. Raise BadRequest for policies that a login may not grant."""
     wished = login.token
     policies = sanitized(wished.policies, add_default=not wished.no_default_policy)
     _require_assignable(sanitized([*policies, *identity_policies], add_default=False))
@@ -44,7 +44,7 @@ def draft(login: Login, entity_id: str, identity_policies: tuple[str, ...], plac
         bound_cidrs=wished.bound_cidrs,
         no_default_policy=wished.no_default_policy,
     )
-    if kind == "service":  # nothing of a batch token is stored, nor renewed
+    if kind == "service":  # a batch token is neither stored nor renewed
         entry = msgspec.structs.replace(
             entry,
             type="service",
@@ -61,7 +61,7 @@ def draft(login: Login, entity_id: str, identity_policies: tuple[str, ...], plac
 
 
 def _kind(wished: TokenParams, of_mount: str) -> str:
-    """Say "service" or "batch". A mount's default gives way to a number of uses, which only a service token keeps."""
+    """Return "service" or "batch". A use limit selects a service token unless the mount forces a type."""
     kind = kind_of_token(wished.type, of_mount)
     return "service" if wished.num_uses and of_mount not in _FORCED else kind
 
@@ -75,7 +75,10 @@ def _require_assignable(policies: tuple[str, ...]) -> None:
 
 
 def kind_of_token(wished: str, of_mount: str) -> str:
-    """Say "service" or "batch": the mount's plain type goes first, then the wish, then the mount's default."""
+    """Return "service" or "batch".
+
+    The order of precedence is the mount's forced type, the requested type, then the mount's default.
+    """
     if of_mount in _FORCED:
         return of_mount
     if wished in _FORCED:

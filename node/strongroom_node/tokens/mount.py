@@ -1,4 +1,4 @@
-"""The mount `auth/token/`, as the functions of its paths see it: its tokens, and the part of the core that it needs."""
+"""The `auth/token/` mount as its path handlers see it: the token store and the core services that they need."""
 
 from typing import Protocol
 
@@ -15,29 +15,32 @@ class TokenSupport(Protocol):
     """The part of the core that the token engine needs."""
 
     def is_sudo(self, request: Request) -> bool:
-        """True if the request's token has the sudo capability on the request's path."""
+        """Return whether the request's token has the sudo capability on the request's path."""
 
     def policy_exists(self, name: str) -> bool:
-        """True if there is such a policy."""
+        """Return whether a policy with this name exists."""
 
     def identity_policies(self, entity_id: str) -> tuple[str, ...]:
-        """The policies an entity has by itself and by its groups."""
+        """Return the policies of an entity and its groups."""
 
     async def entity_for_alias(self, alias: str) -> str:
-        """The id of the entity that has this alias on the token mount; made if there is none."""
+        """Return the ID of the entity that has this alias on the token mount, creating the entity if needed."""
 
     def limits(self, path: str) -> Limits:
-        """The lease durations of the mount that serves a path."""
+        """Return the default and maximum lease TTL of the mount that serves a path."""
 
     async def renew_login(self, entry: TokenEntry, request: Request) -> TokenParams | None:
-        """Ask the auth method that gave a token how it should be now; None if it has no say. Raises to refuse."""
+        """Return the current token parameters from the auth method that issued a token, or None if it has none.
+
+        Raises an error if the auth method denies the renewal.
+        """
 
     def start_tidy(self, what: str) -> bool:
-        """Start tidying "tokens" or "leases" in the background; False if it runs already."""
+        """Start tidying "tokens" or "leases" in the background. Return False if that tidy is already running."""
 
 
 class TokenEngine(Engine):
-    """Serves `auth/token/`. `store` has the tokens, `support` what the core knows."""
+    """The engine behind `auth/token/`. `store` holds the tokens, and `support` provides access to the core."""
 
     def __init__(self, context: MountContext, store: TokenStore, support: TokenSupport) -> None:
         super().__init__(context)
@@ -45,5 +48,5 @@ class TokenEngine(Engine):
         self.support = support
 
     def role(self, name: str) -> TokenRole | None:
-        """The role of this name."""
+        """Return the token role with this name, or None."""
         return ROLES.get(self.store.view, name)

@@ -1,4 +1,4 @@
-"""Checks and orders the policy names of a token."""
+"""Normalize the policy names of a token."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -10,7 +10,10 @@ NOT_ASSIGNABLE: Final = frozenset({WRAPPING, "control-group"})
 
 
 def sanitized(names: Iterable[str], *, add_default: bool) -> tuple[str, ...]:
-    """Lower-case, stripped, sorted, each once; `root` stands alone; `default` joins if asked and there is no root."""
+    """Return policy names lowercased, stripped, deduplicated and sorted.
+
+    `root` replaces all other policies. Otherwise `default` is added if `add_default` is set.
+    """
     found = {name.strip().lower() for name in names} - {""}
     if ROOT in found:
         return (ROOT,)
@@ -20,5 +23,5 @@ def sanitized(names: Iterable[str], *, add_default: bool) -> tuple[str, ...]:
 
 
 def deduplicated(names: Iterable[str]) -> tuple[str, ...]:
-    """Lower-case, stripped, sorted, each once."""
+    """Return names lowercased, stripped, deduplicated and sorted."""
     return tuple(sorted({name.strip().lower() for name in names} - {""}))

@@ -1,4 +1,4 @@
-"""Encodes and decodes the record of a token."""
+"""Encode and decode token records."""
 
 import msgspec
 
@@ -8,11 +8,11 @@ _ENCODER = msgspec.msgpack.Encoder()
 _DECODER = msgspec.msgpack.Decoder(TokenEntry)
 
 LAST_USE = -1
-"""In `num_uses`: the last use has begun, nobody else may use the token."""
+"""Value of `num_uses` while the last use is in progress. No other request may use the token."""
 
 
 class AccessorEntry(msgspec.Struct, frozen=True):
-    """What the accessor index holds: the accessor itself, for listing, and the salted id of its token."""
+    """An entry of the accessor index: the accessor itself, for listing, and the salted ID of its token."""
 
     accessor: str
     key: str
@@ -22,35 +22,35 @@ _ACCESSOR_DECODER = msgspec.msgpack.Decoder(AccessorEntry)
 
 
 def encode_entry(entry: TokenEntry) -> bytes:
-    """The stored form."""
+    """Encode a token entry for storage."""
     return _ENCODER.encode(entry)
 
 
 def decode_entry(packed: bytes) -> TokenEntry:
-    """From the stored form."""
+    """Decode a stored token entry."""
     return _DECODER.decode(packed)
 
 
 def encode_accessor(entry: AccessorEntry) -> bytes:
-    """The stored form."""
+    """Encode an accessor index entry for storage."""
     return _ENCODER.encode(entry)
 
 
 def decode_accessor(packed: bytes) -> AccessorEntry:
-    """From the stored form."""
+    """Decode a stored accessor index entry."""
     return _ACCESSOR_DECODER.decode(packed)
 
 
 def is_alive(entry: TokenEntry, now: float) -> bool:
-    """True if a token may be used: not ended, not being revoked, not in its last use."""
+    """Return whether a token is usable: not expired, not being revoked, and not in its last use."""
     return not entry.revoked and entry.num_uses >= 0 and (not entry.expire_time or now < entry.expire_time)
 
 
 def exists(entry: TokenEntry, now: float) -> bool:
-    """As `is_alive`, but a last use that goes on counts."""
+    """Return whether a token is neither expired nor being revoked. Unlike `is_alive`, accept one in its last use."""
     return not entry.revoked and (not entry.expire_time or now < entry.expire_time)
 
 
 def due_name(entry: TokenEntry) -> str:
-    """What stands for a token in the index of what is due, whether it has a lease or not."""
+    """Return a token's name in the expiration index, whether or not the token has a lease."""
     return entry.lease_id or f"{entry.path}/{entry.key}"

@@ -1,7 +1,8 @@
-"""Revokes tokens with their children and leases, in transactions of bounded size.
+"""Revoke tokens with their children and leases, in transactions of bounded size.
 
-A token that has children is marked first, so that it is refused and can have no more; then its tree is removed from the
-leaves up, and it goes last. The mark stands in the index of what is due: a node that takes over carries on.
+A token with children is first marked as revoked, so that it is rejected and cannot create more. Its tree is then
+deleted from the leaves up, the token itself last. The mark is also recorded in the expiration index, so that a new
+active node resumes the revocation after a failover.
 """
 
 import asyncio
@@ -20,11 +21,11 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 STEPS_MAX: Final = 64
-"""Records that one transaction touches, about: a millisecond, in which no request is answered."""
+"""Approximate number of records that one transaction touches. It blocks other requests for about a millisecond."""
 
 
 class TokenTree:
-    """The tree of parents and children, and how it is taken down."""
+    """The tree of parent and child tokens, and its revocation."""
 
     def __init__(self, view: StorageView, index: LeaseIndex, cubbyholes: StorageView, now: Callable[[], float]) -> None:
         self._view = view
@@ -33,7 +34,7 @@ class TokenTree:
         self._now = now
 
     async def revoke(self, keys: Iterable[str]) -> None:
-        """Remove tokens and all their descendants. Returns when everything is gone."""
+        """Delete tokens and all their descendants. Return once all deletions are committed."""
         roots = dict.fromkeys(keys)
         stack = [(key, "") for key in reversed(roots)]
         commits = Commits(self._index.turns)
@@ -48,9 +49,9 @@ class TokenTree:
         self._index.wake()
 
     def _step(self, tx: Transaction, stack: list[tuple[str, str]], roots: dict[str, None], steps: int) -> int:
-        """Go one token further: down to its children if it has any, else remove it. What it cost.
+        """Descend to the children of the top token on the stack, or delete it if it has none. Return the cost.
 
-        The stack holds salted ids with the parent under which each was found.
+        The stack holds salted IDs, each with the parent under which it was listed.
         """
         key, parent = stack[-1]
         children = tx.list_page(f"parent/{key}", limit=steps)
@@ -66,7 +67,7 @@ class TokenTree:
         return cost
 
     async def revoke_orphan(self, key: str) -> None:
-        """Remove one token and make its children orphans."""
+        """Delete one token and turn its children into orphans."""
         is_gone = False
         while not is_gone:
             with self._view.transaction() as tx:
@@ -83,7 +84,7 @@ class TokenTree:
         self._index.wake()
 
     def remove(self, tx: Transaction, key: str) -> None:
-        """Remove a token that has no children and few leases, at once."""
+        """Delete a token that has no children and few leases, in a single transaction."""
         self._take(tx, key, STEPS_MAX)
 
     def _orphan(self, tx: Transaction, parent: str, child: str) -> None:
@@ -93,7 +94,11 @@ class TokenTree:
             tx.put("id/" + child, encode_entry(replace(decode_entry(packed), parent="")))
 
     def _mark(self, tx: Transaction, key: str, how: str, *, is_root: bool) -> int:
-        """Refuse a token from now on. Only the root of a revocation stands in the index: the rest hangs on it."""
+        """Mark a token as revoked, so that it is rejected from now on. Return the cost.
+
+        Only the root of a revocation is scheduled in the expiration index, because its descendants are reachable from
+        it.
+        """
         packed = tx.get("id/" + key)
         entry = None if packed is None else decode_entry(packed)
         if entry is None or entry.revoked:
@@ -106,9 +111,10 @@ class TokenTree:
         return 3
 
     def _take(self, tx: Transaction, key: str, steps: int) -> tuple[int, bool]:
-        """Remove a childless token, its cubbyhole and lease; its secrets' leases become due at once.
+        """Delete a childless token with its cubbyhole and lease, and expire the leases of its secrets immediately.
 
-        Gives what it cost, and whether it is gone: what is too large for one transaction is gone on with in the next.
+        Returns the cost and whether the deletion is complete. Work that exceeds `steps` continues in the next
+        transaction.
         """
         cost = self._index.expire_secrets(tx, key, self._now(), steps)
         if cost >= steps:
@@ -138,7 +144,7 @@ class TokenTree:
     # --- tidying
 
     async def tidy(self) -> int:
-        """Remove what no token stands behind: accessors, places in the tree, cubbyholes."""
+        """Delete accessors, parent index entries and cubbyholes whose token no longer exists. Return the count."""
         removed = await self._tidy("accessor", self._accessor_is_lost)
         removed += await self._tidy("parent", self._place_is_lost)
         after = ""
@@ -155,12 +161,12 @@ class TokenTree:
         while keys := self._view.walk(folder, after=after, limit=STEPS_MAX):
             with self._view.transaction() as tx:
                 for key in keys:
-                    with suppress(*UNREADABLE):  # a token that cannot be read is there all the same
+                    with suppress(*UNREADABLE):  # an unreadable token still exists
                         if is_lost(tx, key):
                             tx.delete(f"{folder}/{key}")
                             removed += 1
             await tx.commit()
-            await asyncio.sleep(0)  # nothing was written where all is well, and then a commit does not wait
+            await asyncio.sleep(0)  # yield explicitly, because an empty commit does not
             after = keys[-1]
         return removed
 

@@ -11,7 +11,7 @@ from strongroom_node.tokens.roles import FIELDS, ROLES, TokenRole, shown, update
 
 
 async def write_role(engine: TokenEngine, request: Request) -> Response | None:
-    """Make a role, or change what the request says of it."""
+    """Create a role, or update the fields that the request provides."""
     name, warnings = request.fields["role_name"], list[str]()
     if not name.strip():
         raise BadRequest("role name cannot be empty")

@@ -1,4 +1,4 @@
-"""Roles of the token store: ready-made limits for tokens."""
+"""Token roles: predefined settings and limits for new tokens."""
 
 import re
 from operator import attrgetter
@@ -20,7 +20,7 @@ _TYPES: Final = ("service", "batch", "default-service", "default-batch")
 
 
 class TokenRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a role says. Durations are seconds, 0 meaning unset."""
+    """The settings of a token role. Durations are in seconds; 0 means unset."""
 
     name: str
     allowed_policies: tuple[str, ...] = ()
@@ -38,13 +38,13 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     token_bound_cidrs: tuple[str, ...] = ()
     token_no_default_policy: bool = False
     period: float = 0.0
-    """The deprecated names `period`, `explicit_max_ttl` and `bound_cidrs` are shown again if they were used."""
+    """The deprecated fields `period`, `explicit_max_ttl` and `bound_cidrs` are returned on reads if they were set."""
     explicit_max_ttl: float = 0.0
     bound_cidrs: tuple[str, ...] = ()
 
     @property
     def rules_policies(self) -> bool:
-        """True if the role says which policies may be given, so that the parent's do not matter."""
+        """Return whether the role allows or disallows policies, which replaces the check against the parent's."""
         return bool(
             self.allowed_policies
             or self.allowed_policies_glob
@@ -54,7 +54,7 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def limits(self) -> tuple[str, ...]:
-        """Names of what the role sets that only a service token can keep to."""
+        """Return the names of the role's limits that can be enforced only for service tokens."""
         limits = {
             "token_explicit_max_ttl": self.token_explicit_max_ttl,
             "token_num_uses": self.token_num_uses,
@@ -88,7 +88,7 @@ FIELDS: Final[dict[str, Field]] = {
 
 
 def updated(role: TokenRole, request: Request, system_max: float) -> tuple[TokenRole, list[str]]:
-    """The role with what the request says, the rest as it was; and warnings. Raises BadRequest."""
+    """Return the role updated with the request's fields, and warnings. Raise BadRequest if the result is invalid."""
     changes, warnings = _changes(request)
     changed = replace(role, **changes)
     _require_sound(changed)
@@ -131,7 +131,7 @@ def _changes(request: Request) -> tuple[dict[str, Any], list[str]]:
 
 
 def shown(role: TokenRole) -> dict[str, Any]:
-    """The role as a read answers it."""
+    """Return the role in API format."""
     data: dict[str, Any] = {
         "name": role.name,
         "allowed_policies": list(role.allowed_policies),
@@ -159,7 +159,7 @@ def shown(role: TokenRole) -> dict[str, Any]:
 
 
 def _renamed(request: Request, old: str) -> dict[str, Any]:
-    """A value under its new name, or under its old one; the old one is shown again only while it is the one in use."""
+    """Read a field under its current or deprecated name. Keep the deprecated field only if the request used it."""
     new = f"token_{old}"
     empty: Any = () if old == "bound_cidrs" else 0.0
     if request.has(new):

@@ -1,7 +1,8 @@
-"""The token store: looking tokens up, making, using and renewing them.
+"""The token store: look up, create, use and renew tokens.
 
-Below `token/`: `id/<salted id>` holds the entry, `accessor/<salted accessor>` leads to it, `parent/<parent>/<child>` is
-the tree. `salt` is made once, `batch-key` anew with each rekey. The token itself is stored nowhere.
+Under `token/`, `id/<salted id>` holds the entry, `accessor/<salted accessor>` points to it, and
+`parent/<parent>/<child>` indexes the tree. `salt` is generated once, and `batch-key` at each rekey. The token itself is
+never stored.
 """
 
 from collections.abc import Callable
@@ -31,16 +32,16 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 LAST_USE_SECONDS_MAX: Final = 300.0
-"""A token whose last use was interrupted by a crash is swept after this time; no request runs longer."""
+"""A token whose last use was interrupted by a crash is revoked after this time; no request runs longer."""
 
 ENDED_MAX: Final = 256
-"""Ended tokens that a list of accessors leaves out. There are more only while their removal is held up."""
+"""Maximum number of expired tokens omitted from an accessor list. More exist only while revocation is delayed."""
 
 
 class TokenStore:
-    """All tokens of the cluster. Reading is synchronous; `now` gives Unix seconds.
+    """All tokens of the cluster. Reads are synchronous; `now` returns Unix seconds.
 
-    Nothing but the salt is kept outside of the store's checked cache, and that changes with a restored snapshot only.
+    Only the salt is cached outside the store's validated cache. It changes only when a snapshot is restored.
     """
 
     def __init__(self, barrier: Barrier, index: LeaseIndex, now: Callable[[], float]) -> None:
@@ -53,11 +54,11 @@ class TokenStore:
 
     @property
     def view(self) -> StorageView:
-        """Where tokens are stored; a transaction of it may span tokens, leases and cubbyholes."""
+        """Return the storage view of tokens. Its transactions may span tokens, leases and cubbyholes."""
         return self._view
 
     async def prepare(self) -> None:
-        """Make the salt and the batch key if the cluster has none yet. On the active node, after each unseal."""
+        """Generate the salt and the batch key if they do not exist. Call this on the active node after each unseal."""
         with self._view.transaction() as tx:
             if tx.get("salt") is None:
                 tx.put("salt", ids.new_salt())
@@ -66,13 +67,13 @@ class TokenStore:
         await tx.commit()
 
     def renewed(self) -> dict[str, bytes]:
-        """Another batch key, to be written together with a new root key. It ends all batch tokens."""
+        """Return a new batch key, to be written together with a new root key. It invalidates all batch tokens."""
         return {self._view.prefix + "batch-key": batch.new_key()}
 
     # --- looking up
 
     def lookup(self, token: str) -> TokenEntry | None:
-        """The entry of a token that may be used now, else None: unknown, ended, revoked, forged or used up."""
+        """Return a usable token's entry, or None if the token is unknown, expired, revoked, forged or used up."""
         if token.startswith(ids.BATCH_PREFIX):
             return self._lookup_batch(token)
         if len(token) > ids.TOKEN_CHARACTERS_MAX:
@@ -85,12 +86,12 @@ class TokenStore:
         return entry if entry is not None and is_alive(entry, self.now()) else None
 
     def lookup_key(self, key: str) -> TokenEntry | None:
-        """The entry under a salted id, if the token may be used now."""
+        """Return the entry with this salted ID if the token is usable, else None."""
         entry = self._entries.get_checked(key, decode_entry)
         return entry if entry is not None and is_alive(entry, self.now()) else None
 
     def lookup_accessor(self, accessor: str) -> TokenEntry | None:
-        """The entry of the token with this accessor, if the token may be used now."""
+        """Return the entry with this accessor if the token is usable, else None."""
         if not accessor or len(accessor) > ids.TOKEN_CHARACTERS_MAX or not (self._salt or self._reload_salt()):
             return None
         for _ in range(2):
@@ -102,14 +103,14 @@ class TokenStore:
         return None
 
     def stored(self, key: str) -> TokenEntry | None:
-        """The entry under a salted id whatever its state, for the sweeper and for leases."""
+        """Return the entry with this salted ID regardless of its state, for expiration and lease handling."""
         return self._entries.get_checked(key, decode_entry)
 
     def accessors(self, after: str = "", limit: int = 1000) -> tuple[list[str], str]:
-        """A page of accessors, and where the next page begins (empty after the last).
+        """Return a page of accessors and the cursor of the next page, which is empty after the last page.
 
-        No token is read, which would take most of the time and push what others use out of the cache: those that have
-        ended and are still there stand first in the index of what is due.
+        Token entries are not read, because that would take most of the time and evict entries in use from the cache.
+        Expired tokens that are still stored are found at the start of the expiration index instead.
         """
         now = self.now()
         ended = {due.token for due in self._index.page(ENDED_MAX, now) if due.at <= now}
@@ -125,7 +126,7 @@ class TokenStore:
         return found, names[-1] if len(names) == limit else ""
 
     def accessor_name(self, accessor: str) -> str:
-        """Where an accessor stands in the order of the list; empty for none."""
+        """Return the list cursor that corresponds to an accessor, or "" for an empty accessor."""
         return ids.salted_accessor(self._salt, accessor) if accessor and (self._salt or self._reload_salt()) else ""
 
     def _lookup_batch(self, token: str) -> TokenEntry | None:
@@ -140,16 +141,16 @@ class TokenStore:
         return entry
 
     def _reload_salt(self) -> bool:
-        """Read the salt again; true if it is another one than before (first use, or a restored snapshot)."""
+        """Reload the salt. Return True if it has changed, as on first use or after a snapshot restore."""
         salt = self._view.get_checked("salt", bytes) or b""
         changed = salt != self._salt
         self._salt = salt
         return changed and bool(salt)
 
-    # --- making
+    # --- creating
 
     async def create(self, draft: TokenEntry, *, token: str = "", leased: bool = True) -> tuple[str, TokenEntry]:
-        """Make a token of any type. See `create_in`."""
+        """Create a service or batch token. See `create_in`."""
         if draft.type == "batch":
             return self._create_batch(draft)
         with self._view.transaction() as tx:
@@ -160,10 +161,11 @@ class TokenStore:
     def create_in(
         self, tx: Transaction, draft: TokenEntry, *, token: str = "", leased: bool = True
     ) -> tuple[str, TokenEntry]:
-        """Make a service token in the caller's transaction; the token, and its entry.
+        """Create a service token in the caller's transaction. Return the token and its entry.
 
-        `draft` has everything but key, accessor, lease and index; it ends `creation_ttl` after `creation_time` unless
-        it says otherwise. Raises BadRequest for a token that exists, or a parent that does not.
+        `draft` provides everything except the key, accessor, lease ID and due time. Unless it sets `expire_time`, the
+        token expires `creation_ttl` after `creation_time`. Raises BadRequest if the token already exists or its parent
+        does not.
         """
         own = tx.at(self._view)
         self._salt = own.get_checked("salt", bytes) or b""
@@ -197,7 +199,7 @@ class TokenStore:
     async def create_root(
         self, *, token_id: str = "", path: str = "auth/token/root", display_name: str = "root", leased: bool = False
     ) -> str:
-        """Make a root token without end; the token. For the ceremonies, and with `token_id` for development."""
+        """Create and return a non-expiring root token, for init and root generation. Dev mode sets `token_id`."""
         draft = TokenEntry(
             key="", policies=("root",), path=path, display_name=display_name, creation_time=self.now(), renewable=False
         )
@@ -224,9 +226,10 @@ class TokenStore:
     # --- using
 
     async def use(self, entry: TokenEntry) -> TokenEntry:
-        """Take one of the token's uses; the entry with what is left, LAST_USE if this is the last.
+        """Consume one use of a token. Return the entry with the remaining uses, or with LAST_USE for the last one.
 
-        Raises PermissionDenied if the uses are gone: of several last uses at once exactly one gets through.
+        Raises PermissionDenied if no use is left. Of several concurrent requests for the last use, exactly one
+        succeeds.
         """
         if not entry.num_uses:
             return entry
@@ -254,26 +257,26 @@ class TokenStore:
         await self.revoke(entry.key)
 
     def require_existing(self, tx: Transaction, key: str) -> None:
-        """Raise PermissionDenied unless the token lives, in the caller's transaction; its last use may be going on."""
+        """Raise PermissionDenied unless the token is valid in the caller's transaction. Accept one in its last use."""
         packed = tx.at(self._view).get("id/" + key)
         if packed is None or not exists(decode_entry(packed), self.now()):
             raise PermissionDenied
 
     def is_usable(self, tx: Transaction, key: str) -> bool:
-        """True if the token may be used, in the caller's transaction."""
+        """Return whether the token is usable, as the caller's transaction sees it."""
         packed = tx.at(self._view).get("id/" + key)
         return packed is not None and is_alive(decode_entry(packed), self.now())
 
     def is_stored(self, tx: Transaction, key: str) -> bool:
-        """True if there is a record of the token, whatever its state, in the caller's transaction."""
+        """Return whether the token has a record in any state, as the caller's transaction sees it."""
         return tx.at(self._view).get("id/" + key) is not None
 
     # --- renewing
 
     async def renew(self, entry: TokenEntry, decide: Callable[[TokenEntry], Grant]) -> tuple[TokenEntry, Grant]:
-        """Give a token a new end. `decide` gets the entry as it is now and may raise to refuse.
+        """Set a token's new expiry. `decide` receives the current entry and may raise to deny the renewal.
 
-        Raises BadRequest for what cannot be renewed, in the words of `require_renewable`.
+        Raises BadRequest if the token has expired or `require_renewable` rejects it.
         """
         require_renewable(entry)
         with self._view.transaction() as tx:
@@ -283,7 +286,7 @@ class TokenStore:
                 raise BadRequest("lease expired")
             require_renewable(stored)
             granted = decide(stored)
-            # The last use of a token does not outlive its request, whatever the renewal says.
+            # A token in its last use must not outlive that request, regardless of the renewal.
             due = stored.due if stored.num_uses == LAST_USE else granted.expire_time
             renewed = replace(
                 stored, ttl=granted.ttl, expire_time=granted.expire_time, last_renewal=self.now(), due=due
@@ -296,17 +299,17 @@ class TokenStore:
     # --- revoking
 
     async def revoke(self, *keys: str) -> None:
-        """Revoke tokens with all their descendants, their leases and cubbyholes. Unknown ones are no error."""
+        """Revoke tokens with all their descendants, leases and cubbyholes. Ignore unknown tokens."""
         await self._tree.revoke(keys)
 
     async def discard(self, token: str) -> None:
-        """Revoke a token by itself, if there is one."""
+        """Revoke a token by its plaintext value, if it is usable."""
         entry = self.lookup(token)
         if entry is not None:
             await self.revoke(entry.key)
 
     async def revoke_orphan(self, key: str) -> None:
-        """Revoke one token; its children live on as orphans."""
+        """Revoke one token and turn its children into orphans."""
         await self._tree.revoke_orphan(key)
 
     def remove_in(self, tx: Transaction, key: str) -> None:
@@ -314,7 +317,7 @@ class TokenStore:
         self._tree.remove(tx.at(self._view), key)
 
     async def tidy(self) -> int:
-        """Take away index entries and cubbyholes that no token stands behind; how many."""
+        """Delete index entries and cubbyholes whose token no longer exists. Return the count."""
         return await self._tree.tidy()
 
 

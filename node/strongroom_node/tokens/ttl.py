@@ -1,4 +1,4 @@
-"""Computes how long a token or a lease may last. No clock, no store."""
+"""Compute the TTL of a token or lease. Uses no clock or storage."""
 
 import math
 
@@ -9,17 +9,17 @@ from strongroom_node.sdk.errors import BadRequest
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """What a mount allows, in seconds: the length when nobody says, and the longest."""
+    """A mount's default and maximum TTL, in seconds."""
 
     default: float
     max: float
 
 
 class Wish(msgspec.Struct, frozen=True):
-    """What is asked for, in seconds, 0 meaning unsaid.
+    """The requested durations, in seconds; 0 means unset.
 
-    `increment` is the caller's wish and goes before `ttl`, the issuer's. `max_ttl` and `explicit_max_ttl` can only
-    lower the mount's own. `period` makes a token that may be renewed for ever, and whose only end is the explicit one.
+    The caller's `increment` takes precedence over the issuer's `ttl`. `max_ttl` and `explicit_max_ttl` can only lower
+    the mount's maximum. With `period`, a token can be renewed indefinitely, limited only by `explicit_max_ttl`.
     """
 
     increment: float = 0.0
@@ -30,7 +30,7 @@ class Wish(msgspec.Struct, frozen=True):
 
 
 class Grant(msgspec.Struct, frozen=True):
-    """What is granted: seconds from now, the end in Unix seconds, and what the caller should be told."""
+    """The granted TTL in seconds, the expiry in Unix seconds, and warnings for the caller."""
 
     ttl: float
     expire_time: float
@@ -38,10 +38,10 @@ class Grant(msgspec.Struct, frozen=True):
 
 
 def grant(wish: Wish, limits: Limits, start: float, now: float) -> Grant:
-    """Decide a length for what was issued at `start`, asked at `now` (both Unix seconds).
+    """Compute the TTL at `now` of a token or lease issued at `start` (both Unix seconds).
 
-    Whole seconds of both times are compared, so that a lease renewed at once shows its full length; the end itself
-    never goes past the exact limit. Raises BadRequest when the limit is reached already.
+    Both times are rounded down to whole seconds, so that a lease renewed immediately reports its full TTL. The expiry
+    itself never exceeds the exact limit. Raises BadRequest if the max TTL has already been reached.
     """
     longest = min([limits.max, *(most for most in (wish.max_ttl, wish.explicit_max_ttl) if most > 0)])
     if longest <= 0:
@@ -73,17 +73,17 @@ def grant(wish: Wish, limits: Limits, start: float, now: float) -> Grant:
 
 
 def lesser(*lengths: float) -> float:
-    """The smallest of the lengths that are set, 0 if none is."""
+    """Return the smallest positive value, or 0 if there is none."""
     return min((length for length in lengths if length > 0), default=0.0)
 
 
 def remaining(expire_time: float, now: float) -> int:
-    """Whole seconds that are left, as answers show them; 0 without an end or after it."""
+    """Return the remaining TTL in whole seconds, as responses report it. Return 0 if non-expiring or expired."""
     return max(0, int(expire_time - round(now))) if expire_time else 0
 
 
 def short(seconds: float) -> str:
-    """A duration as warnings show it: "768h", "1h30m", "2s"."""
+    """Format a duration for warnings, such as "768h", "1h30m" or "2s"."""
     text = format_duration(seconds)
     if text.endswith("m0s"):
         text = text[:-2]

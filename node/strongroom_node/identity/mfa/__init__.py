@@ -1,1 +1,1 @@
-"""Login MFA: a second factor that some logins must show before they get a token."""
+"""Login MFA: a second factor that some logins must provide before a token is issued."""

@@ -1,4 +1,4 @@
-"""Reads the second factors that a caller sends, in headers or in a payload. Pure."""
+"""Parse the MFA credentials that a caller sends in headers or in a payload. No I/O."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
@@ -7,13 +7,13 @@ from strongroom_node.identity.mfa.services.service import FactorRefused
 from strongroom_node.sdk.errors import BadRequest
 
 Factors = Mapping[str, tuple[str, ...]]
-"""By id or name of a method: what was given for it; nothing where a device is to be asked."""
+"""MFA credentials by method ID or name. The tuple is empty for a push notification."""
 
 _PREFIX: Final = "passcode="
 
 
 def from_headers(values: Iterable[str]) -> Factors:
-    """From `X-Vault-MFA: method[:passcode]`. Several may stand in one header, behind commas (RFC 9110, 5.3)."""
+    """Parse `X-Vault-MFA: method[:passcode]` headers, each of which may be a comma-separated list (RFC 9110, 5.3)."""
     found: dict[str, tuple[str, ...]] = {}
     for value in ",".join(values).split(","):
         method, _, passcode = value.strip().partition(":")
@@ -23,7 +23,7 @@ def from_headers(values: Iterable[str]) -> Factors:
 
 
 def from_payload(payload: Mapping[str, Any]) -> Factors:
-    """From the `mfa_payload` of `sys/mfa/validate`. Raises BadRequest."""
+    """Parse the `mfa_payload` of `sys/mfa/validate`. Raise BadRequest if it is malformed."""
     for given in payload.values():
         if not isinstance(given, list) or not all(isinstance(text, str) for text in given):
             raise BadRequest("invalid mfa payload")
@@ -31,7 +31,7 @@ def from_payload(payload: Mapping[str, Any]) -> Factors:
 
 
 def passcode_of(given: tuple[str, ...]) -> str:
-    """The one passcode, empty if there is none. Raises FactorRefused for two: each would be a try."""
+    """Return the passcode, or "" if there is none. Raise FactorRefused for several: each would be an extra guess."""
     if len(given) > 1:
         raise FactorRefused("failed to parse MFA factor, found multiple passcodes for the same MFA method")
     return given[0].removeprefix(_PREFIX) if given else ""

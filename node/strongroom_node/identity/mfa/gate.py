@@ -1,4 +1,4 @@
-"""Decides whether a login needs a second factor, and checks it."""
+"""Decide whether a login requires MFA, and validate the second factor."""
 
 import math
 from collections.abc import Collection
@@ -19,22 +19,22 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.web import WebFailed
 
 SERVICE_TRIES_MAX: Final = 5
-"""Questions to a caller's device without a yes, before they become rare."""
+"""Number of unapproved requests to a user's device before backoff starts."""
 SERVICE_PAUSE_SECONDS: Final = 30.0
 
 
 @dataclass(frozen=True, slots=True)
 class Person:
-    """The user who logs in, and their address."""
+    """The user who is logging in, and the client address."""
 
     identity: IdentityContext
     address: str
 
 
 def demanded(enforcements: Collection[Enforcement], mount: Mount, identity_ids: Collection[str]) -> list[Enforcement]:
-    """The enforcements that a login falls under: by its mount, the mount's type, the entity or one of its groups.
+    """Return the enforcements that match a login by mount, mount type, entity or group.
 
-    `identity_ids` has the ids of the entity, of those merged into it, and of the groups.
+    `identity_ids` holds the IDs of the entity, of the entities merged into it, and of its groups.
     """
     return [
         enforcement
@@ -46,15 +46,15 @@ def demanded(enforcements: Collection[Enforcement], mount: Mount, identity_ids: 
 
 
 class Gate:
-    """Checks second factors. What a passcode was good for, and how often somebody tried, is in the store."""
+    """Validator of second factors. Used passcodes and failed attempts are recorded in the store."""
 
     def __init__(self, store: MFAStore, outside: Outside) -> None:
-        """`outside` is how services are asked."""
+        """Use `outside` to call external MFA services."""
         self._store = store
         self._outside = outside
 
     def requirement(self, enforcements: Collection[Enforcement]) -> dict[str, object]:
-        """The enforcements as a login's answer tells them: of each, one method is to be shown."""
+        """Describe the enforcements for a login response. Each one is satisfied by any one of its methods."""
         return {enforcement.name: {"any": self._choices(enforcement)} for enforcement in enforcements}
 
     def _choices(self, enforcement: Enforcement) -> list[dict[str, object]]:
@@ -66,9 +66,9 @@ class Gate:
         ]
 
     async def require(self, enforcements: Collection[Enforcement], person: Person, factors: Factors) -> None:
-        """Have one method of each enforcement shown; one that serves several is asked for once.
+        """Validate one method of each enforcement. A method that satisfies several is validated only once.
 
-        Raises PermissionDenied, with the reasons.
+        Raises PermissionDenied with the reasons for the failure.
         """
         shown: set[str] = set()
         for enforcement in enforcements:
@@ -97,14 +97,14 @@ class Gate:
         raise PermissionDenied(f"failed to satisfy enforcement {enforcement.name}. error: {told}")
 
     async def _prove(self, method: Method, person: Person, passcode: str) -> None:
-        """Raises FactorRefused, or WebFailed."""
+        """Validate one second factor. Raise FactorRefused if it is rejected, or WebFailed if the service fails."""
         if isinstance(method.settings, TOTPSettings):
             await self._check_passcode(method, method.settings, person.identity.id, passcode)
         else:
             await self._ask_service(method, person, passcode)
 
     async def _check_passcode(self, method: Method, settings: TOTPSettings, entity_id: str, passcode: str) -> None:
-        """Each passcode is good once, and older ones not any more (RFC 6238, section 5.2)."""
+        """Validate a TOTP passcode. Accept it only once, and reject older ones afterward (RFC 6238, section 5.2)."""
         path, now = f"{method.id}/{entity_id}", self._store.now()
         with self._store.view.transaction() as tx:
             secret = tx.get_checked(records.SECRET + path, records.decode_secret)
@@ -122,7 +122,7 @@ class Gate:
             raise FactorRefused(f"code already used; new code is available in {secret.period} seconds")
 
     async def _ask_service(self, method: Method, person: Person, passcode: str) -> None:
-        """The try is counted before the service is asked, so that many at once are no way around the limit."""
+        """Validate with an external service. Count the attempt first, so concurrent logins cannot bypass the limit."""
         username, path = username_of(method, person.identity), f"{records.TRIES}{method.id}/{person.identity.id}"
         await self._count(path, 1)
         started = self._outside.now()
@@ -131,14 +131,14 @@ class Gate:
             await confirm_for(method.type)(self._outside, method.settings, caller)
         except WebFailed:
             if self._outside.now() - started < CONFIRM_SECONDS_MAX:
-                await self._count(path, -1)  # the service is away: nobody was asked
+                await self._count(path, -1)  # the call failed early, so the user was not prompted
             raise
         with self._store.view.transaction() as tx:
             tx.delete(path)
         await tx.commit()
 
     async def _count(self, path: str, more: int) -> None:
-        """Raises FactorRefused for a try too many."""
+        """Add `more` to the failed attempts. Raise FactorRefused if a new attempt comes during the backoff."""
         now = self._store.now()
         with self._store.view.transaction() as tx:
             tries = tx.get_checked(path, records.decode_tries) or Tries()
@@ -149,7 +149,7 @@ class Gate:
 
 
 def username_of(method: Method, identity: IdentityContext) -> str:
-    """The user's name at a service. Raises FactorRefused if the method's template has no value for them."""
+    """Return the username for an MFA service. Raise FactorRefused if the method's template yields no value."""
     template = getattr(method.settings, "username_format", "")
     username = fill_text(template, identity) if template else identity.name
     if not username:

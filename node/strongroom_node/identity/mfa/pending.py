@@ -1,6 +1,6 @@
-"""Logins that wait for their second factor.
+"""Logins that are waiting for MFA validation.
 
-They are in the store, so that the second request may reach another node, or the next active one.
+They are stored, so that the validation request may reach another node or a new active node.
 """
 
 import math
@@ -16,18 +16,17 @@ from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.crypto.entropy import random_uuid
 
 WAIT_SECONDS_MAX: Final = 300.0
-"""Vault's number: time to fetch the phone."""
+"""Same value as in Vault; long enough for the user to fetch a phone."""
 _OLD_MAX: Final = 16
-"""Ended ones that each new one clears away, so that nothing has to come round for them."""
+"""Number of expired logins that each new login deletes, so that no background cleanup is needed."""
 _MILLISECONDS: Final = 1000
 
 
 class Pending(msgspec.Struct, frozen=True, kw_only=True):
-    """A login, and where it was made; ends at `ends` (Unix seconds).
+    """A pending login and its origin. It expires at `ends` (Unix seconds).
 
-    `changes` has the log index of the last change of each record of its mount that it rests on, by storage key.
-
-    `auth` has the names of the first release, which may be asked for the second factor while a cluster is upgraded.
+    `changes` maps the storage key of each mount record that the login depends on to the log index of its last change.
+    `auth` uses the field names of the first release, whose nodes may handle the validation during a rolling upgrade.
     """
 
     auth: dict[str, Any]
@@ -39,17 +38,17 @@ class Pending(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def entity_id(self) -> str:
-        """The caller's entity."""
+        """Return the ID of the caller's entity."""
         return str(self.auth["entity_id"])
 
     @property
     def login(self) -> Login:
-        """The login, without what its entity was found by."""
+        """Return the login, without the alias data that was used to resolve its entity."""
         token = msgspec.convert({**self.auth, "type": self.auth["token_type"]}, TokenParams)
         return Login(records=tuple(self.changes), token=token, **{name: self.auth[name] for name in _KEPT})
 
     def __repr__(self) -> str:
-        """Without the answer."""
+        """Omit the login result."""
         return f"<Pending login at {self.path}>"
 
 
@@ -59,16 +58,16 @@ _decode: Final = msgspec.msgpack.Decoder(Pending).decode
 
 
 class PendingLogins:
-    """Keeps them by the id that their callers were told."""
+    """Store of pending logins, keyed by the MFA request ID that the caller received."""
 
     def __init__(self, store: MFAStore) -> None:
-        """They live beside the store's records."""
+        """Use the storage view and the clock of the MFA store."""
         self._view, self._now = store.view, store.now
 
     async def keep(
         self, login: Login, entity_id: str, *, path: str, accessor: str, address: str, changes: dict[str, int]
     ) -> str:
-        """Put a login aside; its id."""
+        """Store a pending login and return its ID."""
         made, now = random_uuid(), self._now()
         auth = {
             **msgspec.structs.asdict(login.token),
@@ -90,11 +89,11 @@ class PendingLogins:
         return made
 
     def get(self, login_id: str) -> Pending | None:
-        """A login that still waits."""
+        """Return a pending login, or None if it is unknown or has expired."""
         return self._waiting(self._view.get(records.LOGIN + login_id)) if is_id(login_id) else None
 
     async def take(self, login_id: str) -> Pending | None:
-        """A login that still waits, for the one who asks first."""
+        """Remove and return an unexpired pending login. Only the first of several callers receives it."""
         with self._view.transaction() as tx:
             pending = self._waiting(tx.get(records.LOGIN + login_id))
             if pending is not None:

@@ -1,10 +1,10 @@
-"""The stored records of login MFA, below `mfa/`. Times are Unix seconds.
+"""Stored records of login MFA, under `mfa/`. Times are Unix seconds.
 
-method/<id>                         a way to show a second factor
-enforcement/<name>                  which logins must show one
-secret/<method>/<entity>            what a caller's device was given; later changes of the method do not reach it
-tries/<method>/<entity>             wrong tries, and the last passcode that was right
-login/<id>, due/<time>/<id>         logins that wait for their second factor
+method/<id>                         an MFA method
+enforcement/<name>                  which logins require MFA
+secret/<method>/<entity>            an entity's TOTP secret; later changes to the method do not affect it
+tries/<method>/<entity>             failed attempts, and the time step of the last accepted passcode
+login/<id>, due/<time>/<id>         logins that are waiting for MFA validation
 """
 
 from typing import Any, Final
@@ -22,7 +22,7 @@ DUE: Final = "due/"
 
 
 class TOTPSettings(msgspec.Struct, frozen=True, kw_only=True, tag="totp"):
-    """Passcodes that an app makes of a shared secret and the time (RFC 6238). `period` is seconds, `qr_size` pixels."""
+    """Settings of a TOTP method (RFC 6238). `period` is in seconds, `qr_size` in pixels."""
 
     issuer: str
     period: int = 30
@@ -34,18 +34,18 @@ class TOTPSettings(msgspec.Struct, frozen=True, kw_only=True, tag="totp"):
     max_validation_attempts: int = 5
 
     def describe(self) -> dict[str, Any]:
-        """The settings in the form of the API."""
+        """Return the settings in API format."""
         return msgspec.structs.asdict(self)
 
 
 class _ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
     def __repr__(self) -> str:
-        """Without the settings, which hold keys."""
+        """Omit the settings, which contain keys."""
         return f"<{type(self).__name__}>"
 
 
 class DuoSettings(_ServiceSettings, frozen=True, kw_only=True, tag="duo"):
-    """Duo's Auth API. `push_info` is a query string that the device shows."""
+    """Settings for Duo's Auth API. `push_info` is a query string that the device displays."""
 
     secret_key: str
     integration_key: str
@@ -55,7 +55,7 @@ class DuoSettings(_ServiceSettings, frozen=True, kw_only=True, tag="duo"):
     username_format: str = ""
 
     def describe(self) -> dict[str, Any]:
-        """Without the keys."""
+        """Return the settings in API format, without the keys."""
         return {
             "api_hostname": self.api_hostname,
             "mount_accessor": "",
@@ -66,7 +66,7 @@ class DuoSettings(_ServiceSettings, frozen=True, kw_only=True, tag="duo"):
 
 
 class OktaSettings(_ServiceSettings, frozen=True, kw_only=True, tag="okta"):
-    """Okta's Factors API. With `primary_email` a user is found by that address only."""
+    """Settings for Okta's Factors API. With `primary_email`, the username must be the user's primary email address."""
 
     org_name: str
     api_token: str
@@ -75,7 +75,7 @@ class OktaSettings(_ServiceSettings, frozen=True, kw_only=True, tag="okta"):
     username_format: str = ""
 
     def describe(self) -> dict[str, Any]:
-        """Without the token."""
+        """Return the settings in API format, without the API token."""
         return {
             "base_url": self.base_url,
             "mount_accessor": "",
@@ -97,7 +97,7 @@ class PingIDSettings(_ServiceSettings, frozen=True, kw_only=True, tag="pingid"):
     username_format: str = ""
 
     def describe(self) -> dict[str, Any]:
-        """Without key and token."""
+        """Return the settings in API format, without the key and the token."""
         shown = ("admin_url", "authenticator_url", "idp_url", "org_alias", "use_signature")
         return {name: getattr(self, name) for name in shown}
 
@@ -106,39 +106,39 @@ Settings = TOTPSettings | DuoSettings | OktaSettings | PingIDSettings
 
 
 def type_of(settings: Settings) -> str:
-    """`totp`, `duo`, `okta` or `pingid`."""
+    """Return the method type: `totp`, `duo`, `okta` or `pingid`."""
     return str(settings.__struct_config__.tag)
 
 
 class Method(msgspec.Struct, frozen=True, kw_only=True):
-    """A way to show a second factor. `name` may be empty."""
+    """An MFA method. `name` may be empty."""
 
     id: str
     name: str
     settings: Settings
 
     def __repr__(self) -> str:
-        """Without the settings, which hold keys."""
+        """Omit the settings, which contain keys."""
         return f"<Method {self.type} {self.id}>"
 
     @property
     def type(self) -> str:
-        """The type of its settings."""
+        """Return the method type, which the settings determine."""
         return type_of(self.settings)
 
     @property
     def uses_passcode(self) -> bool:
-        """True if the user types a passcode; else the service asks a device."""
+        """Return True if the user enters a passcode, and False if the service sends a push notification."""
         return isinstance(self.settings, TOTPSettings) or getattr(self.settings, "use_passcode", False)
 
     def describe(self) -> dict[str, Any]:
-        """The method in the form of the API."""
+        """Return the method in API format."""
         common = {"id": self.id, "name": self.name, "type": self.type, "namespace_id": "root", "namespace_path": ""}
         return {**self.settings.describe(), **common}
 
 
 class Enforcement(msgspec.Struct, frozen=True, kw_only=True):
-    """Logins that any of the four lists names must show one of the methods."""
+    """A login enforcement: logins that match any of the four target lists must pass one of the MFA methods."""
 
     id: str
     name: str
@@ -149,14 +149,14 @@ class Enforcement(msgspec.Struct, frozen=True, kw_only=True):
     identity_entity_ids: tuple[str, ...] = ()
 
     def describe(self) -> dict[str, Any]:
-        """The enforcement in the form of the API."""
+        """Return the enforcement in API format."""
         return {**msgspec.structs.asdict(self), "namespace_id": "root", "namespace_path": ""}
 
 
 class Tries(msgspec.Struct, frozen=True, kw_only=True):
-    """How a caller does with a method: tries without success, when the last one was, and the newest code that was used.
+    """An entity's failed attempts with a method, the time of the last one, and the latest passcode used.
 
-    `used` is the number of that code's period.
+    `used` is the TOTP time step of that passcode.
     """
 
     failures: int = 0

@@ -17,31 +17,31 @@ from strongroom_storage.transaction import Transaction
 T = TypeVar("T")
 
 _STEP: Final = 5000
-"""Secrets that one transaction removes when their method goes."""
+"""Number of secrets that one transaction deletes when their method is deleted."""
 
 
 class MFAStore:
-    """The stored methods, enforcements and secrets. `now` gives Unix seconds."""
+    """The stored methods, enforcements and secrets. `now` returns Unix seconds."""
 
     def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
-        """Nothing is read before the barrier is open."""
+        """Read nothing yet, because the barrier may still be sealed."""
         self.view = barrier.view("mfa/")
         self.now = now
 
     # --- methods -------------------------------------------------------------------------------------
 
     def method(self, method_id: str) -> Method | None:
-        """A method by its id."""
+        """Return the method with this ID, or None."""
         return self.view.get_checked(records.METHOD + method_id, records.decode_method) if is_id(method_id) else None
 
     def methods(self) -> list[Method]:
-        """All methods, in the order of their ids."""
+        """Return all methods, sorted by ID."""
         return self._all(records.METHOD, records.decode_method)
 
     async def put_method(self, method_id: str, name: str, settings: records.Settings) -> str:
-        """Change the method with the id, or with the name, or make one; its id.
+        """Update the method with this ID or name, or create a method. Return its ID.
 
-        Raises BadRequest for an id that no method of the type has, and a name that another one has.
+        Raises BadRequest if no method of this type has the ID, or if another method has the name.
         """
         with self.view.transaction() as tx:
             named = next((method for method in self._methods_in(tx) if name and method.name == name), None)
@@ -60,7 +60,7 @@ class MFAStore:
         return made.id
 
     async def delete_method(self, method_id: str, kind: str) -> None:
-        """Remove a method with all its secrets. Raises BadRequest while an enforcement names it."""
+        """Delete a method with all its secrets. Raise BadRequest if an enforcement still uses the method."""
         if not is_id(method_id):
             return
         more = True
@@ -93,15 +93,15 @@ class MFAStore:
     # --- enforcements --------------------------------------------------------------------------------
 
     def enforcement(self, name: str) -> Enforcement | None:
-        """An enforcement by its name."""
+        """Return the enforcement with this name, or None."""
         return self.view.get_checked(records.ENFORCEMENT + name_key(name), records.decode_enforcement)
 
     def enforcements(self) -> list[Enforcement]:
-        """All enforcements, in the order of their names."""
+        """Return all enforcements, sorted by name."""
         return self._all(records.ENFORCEMENT, records.decode_enforcement)
 
     async def put_enforcement(self, enforcement: Enforcement) -> None:
-        """Write an enforcement; the one of its name keeps its id. Raises BadRequest for methods that do not exist."""
+        """Write an enforcement; an existing one keeps its ID. Raise BadRequest if one of its methods does not exist."""
         path = records.ENFORCEMENT + name_key(enforcement.name)
         with self.view.transaction() as tx:
             if any(self._method_in(tx, method_id) is None for method_id in enforcement.mfa_method_ids):
@@ -112,7 +112,7 @@ class MFAStore:
         await tx.commit()
 
     async def delete_enforcement(self, name: str) -> None:
-        """Remove an enforcement; one that is not there is no error."""
+        """Delete an enforcement if it exists."""
         with self.view.transaction() as tx:
             tx.delete(records.ENFORCEMENT + name_key(name))
         await tx.commit()
@@ -120,11 +120,11 @@ class MFAStore:
     # --- secrets -------------------------------------------------------------------------------------
 
     def has_secret(self, method_id: str, entity_id: str) -> bool:
-        """Whether a caller's device and a TOTP method share one."""
+        """Return whether an entity has a secret for a TOTP method."""
         return self.view.get(f"{records.SECRET}{method_id}/{entity_id}") is not None
 
     async def add_secret(self, method_id: str, entity_id: str, secret: TOTP) -> bool:
-        """Give a caller a secret for a TOTP method; False if there is one already, which stays."""
+        """Store an entity's secret for a TOTP method. If the entity already has one, keep it and return False."""
         path = f"{method_id}/{entity_id}"
         with self.view.transaction() as tx:
             is_new = tx.get(records.SECRET + path) is None
@@ -135,21 +135,21 @@ class MFAStore:
         return is_new
 
     async def destroy_secret(self, method_id: str, entity_id: str) -> None:
-        """Take a caller's secret away."""
+        """Delete an entity's secret and failed attempts for a method."""
         with self.view.transaction() as tx:
             _forget(tx, method_id, entity_id)
         await tx.commit()
 
     def forget(self, tx: Transaction, entity_id: str) -> None:
-        """Drop what is kept of a caller who goes, in the caller's transaction."""
+        """Delete all secrets and failed attempts of an entity that is being deleted, in the caller's transaction."""
         own = tx.at(self.view)
         for method_id in own.list_page(records.METHOD):
             _forget(own, method_id, entity_id)
 
     def merge(self, tx: Transaction, target_id: str, source_id: str, *, keep_targets: bool) -> None:
-        """Give the target what the source's devices know, in the caller's transaction.
+        """Move the source entity's secrets to the target entity, in the caller's transaction.
 
-        Where both have a secret of one method the target's stays, if that is wanted. Raises BadRequest if not.
+        If both have a secret for the same method, `keep_targets` retains the target's. Without it, raises BadRequest.
         """
         own = tx.at(self.view)
         for method_id in own.list_page(records.METHOD):

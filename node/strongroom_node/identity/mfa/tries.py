@@ -1,7 +1,7 @@
-"""Limits the attempts at a passcode. Pure.
+"""Exponential backoff for MFA attempts. No I/O.
 
-Who gets this far knows the password. Of a million passcodes three are right at a time, so tries must become rare
-(RFC 4226, section 7.3); and somebody whose device asks over and over says yes in the end.
+An attacker who gets this far knows the password. Three of a million passcodes are valid at any time, so attempts must
+be throttled (RFC 4226, section 7.3). A user who receives push notifications repeatedly also tends to approve one.
 """
 
 from typing import Final
@@ -9,12 +9,15 @@ from typing import Final
 from strongroom_node.identity.mfa.records import Tries
 
 PAUSE_SECONDS_MAX: Final = 900.0
-"""As long as user lockout. It leaves a hundred tries a day, which hit a passcode of six digits once in ten years."""
+"""Same as the default user lockout. It allows about 100 attempts a day: one correct 6-digit guess in ten years."""
 _DOUBLINGS_MAX: Final = 16
 
 
 def pause_left(tries: Tries, allowed: int, pause: float, now: float) -> float:
-    """Seconds until the next try, 0 for none: after `allowed` failures `pause`, and twice as long after each other."""
+    """Return the seconds until the next attempt is allowed, or 0.
+
+    The delay is `pause` after `allowed` failures, and doubles with each further failure.
+    """
     over = tries.failures - allowed
     if over < 0:
         return 0.0

@@ -1,4 +1,4 @@
-"""Second factors that another service checks: it asks the user's device, and the login waits for the result."""
+"""External MFA services. The service prompts the user's device while the login waits for the result."""
 
 from importlib import import_module
 from typing import Final
@@ -6,11 +6,11 @@ from typing import Final
 from strongroom_node.identity.mfa.services.service import Confirm
 
 _MODULES: Final = ("duo", "okta", "pingid")
-"""One module for each type of method; imported when a login needs it."""
+"""One module per method type, imported on first use."""
 
 
 def confirm_for(kind: str) -> Confirm:
-    """How a type of method asks. Raises KeyError."""
+    """Return the validation function of a method type. Raise KeyError if the type is unknown."""
     if kind not in _MODULES:
         raise KeyError(kind)
     confirm: Confirm = import_module(f"{__name__}.{kind}").confirm

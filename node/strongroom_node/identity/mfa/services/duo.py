@@ -26,11 +26,11 @@ _AUTH: Final = "/auth/v2/auth"
 
 
 async def confirm(outside: Outside, settings: DuoSettings, caller: Caller) -> None:
-    """Ask whether the caller needs a second factor, and have them show it."""
+    """Run Duo's preauth check, then authenticate the user by push or passcode if Duo requires it."""
     who = {"username": caller.username}
     need = member(await _call(outside, settings, _PREAUTH, who), "response", "result")
     if need == "allow":
-        return  # Duo's own rules let this user pass
+        return  # Duo's policy lets this user bypass MFA
     if need != "auth":
         raise FactorRefused("Duo does not let this user log in, or does not know them yet")
     asked = {**who, "ipaddr": caller.address}
@@ -60,14 +60,14 @@ async def _call(outside: Outside, settings: DuoSettings, path: str, fields: Mapp
 
 
 def form(fields: Mapping[str, str]) -> str:
-    """Fields in the one form that is signed: sorted, with everything escaped that may be."""
+    """Encode form fields in the canonical form that is signed: sorted and fully percent-encoded."""
     pairs = sorted((quote(name, safe="~"), quote(value, safe="~")) for name, value in fields.items())
     return "&".join(f"{name}={value}" for name, value in pairs)
 
 
 def authorization(settings: DuoSettings, method: str, path: str, body: str, date: str) -> str:
-    """The header that signs a request: a MAC over date, method, host, path and fields."""
+    """Return the Authorization header, with an HMAC over the date, method, host, path and fields."""
     signed = f"{date}\n{method.upper()}\n{settings.api_hostname.lower()}\n{path}\n{body}"
-    # SHA-1 is what the service's signature has always been made of; as a MAC it is not broken.
+    # Duo's signature has always used SHA-1, which is not broken as an HMAC.
     mac = hmac.new(settings.secret_key.encode(), signed.encode(), sha1).hexdigest()
     return "Basic " + b64encode(f"{settings.integration_key}:{mac}".encode()).decode()

@@ -22,7 +22,7 @@ _NOT_FOUND: Final = 404
 
 
 async def confirm(outside: Outside, settings: OktaSettings, caller: Caller) -> None:
-    """Send a push to the caller's device and wait until it is answered."""
+    """Send a push notification to the user's device and poll for the result."""
     user = await _user(outside, settings, caller.username)
     factors = await _call(outside, settings, "GET", f"users/{user}/factors")
     factor = next((_id(found) for found in factors if _is_push(found)), "") if isinstance(factors, list) else ""
@@ -30,7 +30,7 @@ async def confirm(outside: Outside, settings: OktaSettings, caller: Caller) -> N
         raise FactorRefused("this user has no device that Okta could ask")
     verifying = f"users/{user}/factors/{factor}"
     answer = await _call(outside, settings, "POST", f"{verifying}/verify")
-    # Only the last part of the address is taken from the answer: our token goes nowhere else.
+    # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
     transaction = quote(str(member(answer, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
     until = outside.now() + CONFIRM_SECONDS_MAX
     while (result := member(answer, "factorResult")) == "WAITING" and transaction and outside.now() < until:
@@ -68,5 +68,5 @@ def _is_push(factor: Any) -> bool:
 
 
 def _id(found: Any) -> str:
-    """The id of a record, fit to stand in a path."""
+    """Return the ID of an Okta object, percent-encoded for use in a URL path."""
     return quote(str(member(found, "id") or ""), safe="")

@@ -1,6 +1,6 @@
-"""PingID's API: a swipe on the caller's phone.
+"""PingID's API: a swipe on the user's phone.
 
-Requests and answers are JSON, signed with the key of the settings file.
+Requests and responses are JSON, signed with the key from the settings file.
 Source: <https://developer.pingidentity.com/pingid-api/>.
 """
 
@@ -28,7 +28,7 @@ _REGISTRY: Final = jws.JWSRegistry(algorithms=["HS256"], strict_check_header=Fal
 
 
 async def confirm(outside: Outside, settings: PingIDSettings, caller: Caller) -> None:
-    """Have the service ask the caller's device; its answer comes when the caller has swiped."""
+    """Request a confirmation on the user's device. PingID responds once the user has swiped."""
     wanted = {"spAlias": "web", "userName": caller.username, "authType": "CONFIRM", "clientData": None}
     answer = await outside.ask(
         "POST",
@@ -53,14 +53,14 @@ def _header(outside: Outside, settings: PingIDSettings) -> dict[str, Any]:
 
 
 def sign(settings: PingIDSettings, payload: dict[str, Any]) -> bytes:
-    """A signed request."""
+    """Sign a request payload as a compact JWS."""
     header = {"alg": "HS256", "org_alias": settings.org_alias, "token": settings.token}
     signed = jws.serialize_compact(header, json.dumps(payload), OctKey.import_key(settings.key), registry=_REGISTRY)
     return signed.encode()
 
 
 def open_answer(settings: PingIDSettings, body: bytes) -> Any:
-    """The content of a signed answer. Raises WebFailed unless it is signed with our key."""
+    """Return the payload of a signed response. Raise WebFailed unless it is signed with the configured key."""
     try:
         opened = jws.deserialize_compact(body, OctKey.import_key(settings.key), registry=_REGISTRY)
         return json.loads(opened.payload)

@@ -9,15 +9,15 @@ from typing import Any, Final, Protocol
 from strongroom_node.sdk.web import WebAnswer, WebFailed, ask
 
 CONFIRM_SECONDS_MAX: Final = 55.0
-"""How long a caller may take to answer on a device. Command lines wait for a minute."""
+"""Time allowed for a user to confirm on a device. CLI clients time out after a minute."""
 
 
 class FactorRefused(Exception):
-    """The second factor was refused. The caller sees the message."""
+    """The second factor was rejected. The message is returned to the caller."""
 
 
 class Ask(Protocol):
-    """One HTTP request, as `sdk.web.ask` makes it."""
+    """A function that sends one HTTP request, such as `sdk.web.ask`."""
 
     async def __call__(
         self,
@@ -28,13 +28,13 @@ class Ask(Protocol):
         body: bytes | None = None,
         seconds: float = ...,
     ) -> WebAnswer:
-        """The answer. Raises WebFailed."""
+        """Send the request and return the response. Raise WebFailed if it fails."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Outside:
-    """The world as services need it."""
+    """The clock, HTTP client and sleep function that MFA services use."""
 
     now: Callable[[], float] = time.time
     ask: Ask = ask
@@ -43,7 +43,7 @@ class Outside:
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """The user's name at the service, and the passcode if one was typed."""
+    """The username at the service, the client address, and the passcode if one was entered."""
 
     username: str
     address: str
@@ -51,22 +51,25 @@ class Caller:
 
 
 class Confirm(Protocol):
-    """Asks a service, and waits for its yes."""
+    """A function that validates a second factor with an external service."""
 
     async def __call__(self, outside: Outside, settings: Any, caller: Caller) -> None:
-        """Return if the service says yes. Raises FactorRefused, and WebFailed if it is away or makes no sense."""
+        """Return if the service approves the login, and raise FactorRefused if it does not.
+
+        Raises WebFailed if the service is unreachable or its response is invalid.
+        """
         ...
 
 
 def member(value: Any, *names: str) -> Any:
-    """A value deep inside an answer; None if any step is missing."""
+    """Return a nested value of a JSON response, or None if any key on the path is missing."""
     for name in names:
         value = value.get(name) if isinstance(value, dict) else None
     return value
 
 
 def require_success(answer: WebAnswer) -> Any:
-    """The JSON of an answer that is no failure. Raises WebFailed."""
+    """Return the JSON body of a 2xx response. Raise WebFailed for any other response."""
     if not 200 <= answer.status < 300:
         raise WebFailed(f"the service answered with status {answer.status}")
     return answer.json()
