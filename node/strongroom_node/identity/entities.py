@@ -63,11 +63,11 @@ def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
             _drop_alias(tx, alias)
     for alias in after.aliases:
         if before is None or alias not in before.aliases:
-            taken = tx.get(_alias_key(alias))
+            taken = tx.get(_build_alias_key(alias))
             if taken is not None and keys.split(taken)[0] != alias.id:
                 raise BadRequest("alias is already in use by another entity")
             tx.put(keys.ALIAS + alias.id, alias.owner.encode())
-            tx.put(_alias_key(alias), keys.pair(alias.id, alias.owner))
+            tx.put(_build_alias_key(alias), keys.pair(alias.id, alias.owner))
     tx.put(keys.ENTITY + after.id, encode(after))
 
 
@@ -108,7 +108,7 @@ def merge(tx: Transaction, target: Entity, sources: Sequence[Entity], keep: froz
     """
     before = target
     for source in sources:
-        aliases = _merged_aliases(target, source, keep, now)
+        aliases = _merge_aliases(target, source, keep, now)
         for group_id in groups.direct(tx, source.id):
             groups.join(tx, group_id, target.id)
         delete(tx, source)
@@ -121,7 +121,7 @@ def merge(tx: Transaction, target: Entity, sources: Sequence[Entity], keep: froz
     return target
 
 
-def _merged_aliases(target: Entity, source: Entity, keep: frozenset[str], now: int) -> tuple[Alias, ...]:
+def _merge_aliases(target: Entity, source: Entity, keep: frozenset[str], now: int) -> tuple[Alias, ...]:
     kept = {alias.mount_accessor: alias for alias in target.aliases}
     for alias in source.aliases:
         rival = kept.get(alias.mount_accessor)
@@ -137,10 +137,10 @@ def _merged_aliases(target: Entity, source: Entity, keep: frozenset[str], now: i
     return tuple(kept.values())
 
 
-def _alias_key(alias: Alias) -> str:
+def _build_alias_key(alias: Alias) -> str:
     return f"{keys.ALIAS_NAME}{alias.mount_accessor}/{keys.name_key(alias.name)}"
 
 
 def _drop_alias(tx: Transaction, alias: Alias) -> None:
     tx.delete(keys.ALIAS + alias.id)
-    tx.delete(_alias_key(alias))
+    tx.delete(_build_alias_key(alias))

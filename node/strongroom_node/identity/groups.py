@@ -66,14 +66,14 @@ def put(tx: Transaction, before: Group | None, after: Group) -> None:
     if before is not None and keys.name_key(before.name) != name_key:
         tx.delete(keys.GROUP_NAME + keys.name_key(before.name))
     tx.put(keys.GROUP_NAME + name_key, keys.pair(after.id, after.name))
-    taken = None if after.alias is None else tx.get(_alias_key(after.alias))
+    taken = None if after.alias is None else tx.get(_build_alias_key(after.alias))
     if after.alias is not None and taken is not None and keys.split(taken)[0] != after.alias.id:
         raise BadRequest("group alias is already in use by another group")
     if before is not None and before.alias is not None and before.alias != after.alias:
         _drop_alias(tx, before.alias)
     if after.alias is not None:
         tx.put(keys.GROUP_ALIAS + after.alias.id, after.id.encode())
-        tx.put(_alias_key(after.alias), keys.pair(after.alias.id, after.id))
+        tx.put(_build_alias_key(after.alias), keys.pair(after.alias.id, after.id))
     tx.put(keys.GROUP + after.id, encode(msgspec.structs.replace(after, modify_index=after.modify_index + 1)))
 
 
@@ -82,9 +82,9 @@ def delete(tx: Transaction, group: Group) -> None:
     for entity_id in members(tx, group.id):
         leave(tx, group.id, entity_id)
     for child in children(tx, group.id):
-        _unlink(tx, group.id, child)
+        _unlink_child(tx, group.id, child)
     for parent in parents(tx, group.id):
-        _unlink(tx, parent, group.id)
+        _unlink_child(tx, parent, group.id)
     if group.alias is not None:
         _drop_alias(tx, group.alias)
     tx.delete(keys.GROUP_NAME + keys.name_key(group.name))
@@ -204,7 +204,7 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
         tx.put(f"{keys.GROUP_CHILD}{group_id}/{child}", keys.PRESENT)
         tx.put(f"{keys.GROUP_PARENT}{child}/{group_id}", keys.PRESENT)
     for child in sorted(present - wanted):
-        _unlink(tx, group_id, child)
+        _unlink_child(tx, group_id, child)
 
 
 def external_changes(source: Reads, accessor: str, entity_id: str, names: Iterable[str]) -> tuple[list[str], list[str]]:
@@ -238,15 +238,15 @@ def set_external(tx: Transaction, accessor: str, entity_id: str, names: Iterable
         join(tx, group_id, entity_id)
 
 
-def _unlink(tx: Transaction, parent: str, child: str) -> None:
+def _unlink_child(tx: Transaction, parent: str, child: str) -> None:
     tx.delete(f"{keys.GROUP_CHILD}{parent}/{child}")
     tx.delete(f"{keys.GROUP_PARENT}{child}/{parent}")
 
 
-def _alias_key(alias: Alias) -> str:
+def _build_alias_key(alias: Alias) -> str:
     return f"{keys.GROUP_ALIAS_NAME}{alias.mount_accessor}/{keys.name_key(alias.name)}"
 
 
 def _drop_alias(tx: Transaction, alias: Alias) -> None:
     tx.delete(keys.GROUP_ALIAS + alias.id)
-    tx.delete(_alias_key(alias))
+    tx.delete(_build_alias_key(alias))

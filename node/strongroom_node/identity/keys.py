@@ -58,10 +58,10 @@ def lowered(text: str) -> str:
 
     For names in paths, where such letters may be treated as equal, use `sdk.spelling.folded`.
     """
-    return text.lower() if text.isascii() else "".join([_lowered(character) for character in text])
+    return text.lower() if text.isascii() else "".join([_lowercase_character(character) for character in text])
 
 
-def _lowered(character: str) -> str:
+def _lowercase_character(character: str) -> str:
     """Lowercase a character only if that is reversible: the Kelvin sign would become `k` and match another user."""
     lower = character.lower()
     return lower if lower.upper() == character else character

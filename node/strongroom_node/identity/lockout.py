@@ -34,11 +34,11 @@ class LockoutRule:
     def changed(self, given: Mapping[str, Any]) -> "LockoutRule":
         """Return a copy with the overrides from a configuration that uses Vault's names. Ignore invalid values."""
         return LockoutRule(
-            threshold=max(1, int(_seconds(given, "lockout_threshold", self.threshold))),
-            duration=_seconds(given, "lockout_duration", self.duration),
-            counter_reset=_seconds(given, "lockout_counter_reset_duration", self.counter_reset)
+            threshold=max(1, int(_read_seconds(given, "lockout_threshold", self.threshold))),
+            duration=_read_seconds(given, "lockout_duration", self.duration),
+            counter_reset=_read_seconds(given, "lockout_counter_reset_duration", self.counter_reset)
             if "lockout_counter_reset_duration" in given
-            else _seconds(given, "lockout_counter_reset", self.counter_reset),
+            else _read_seconds(given, "lockout_counter_reset", self.counter_reset),
             disabled=_is_true(given.get("lockout_disable", given.get("disable_lockout", self.disabled))),
         )
 
@@ -49,7 +49,7 @@ def describe_lockout(stored: Mapping[str, Any]) -> dict[str, int | bool]:
         return {}
     rule = LockoutRule(threshold=0, duration=0, counter_reset=0).changed(stored)
     return {
-        "user_lockout_threshold": int(_seconds(stored, "lockout_threshold", 0)),
+        "user_lockout_threshold": int(_read_seconds(stored, "lockout_threshold", 0)),
         "user_lockout_duration": int(rule.duration),
         "user_lockout_counter_reset_duration": int(rule.counter_reset),
         "user_lockout_disable": rule.disabled,
@@ -98,7 +98,7 @@ class Lockout:
 
     def check(self, mount: Mount, alias: str) -> None:
         """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
-        user = _user(mount.accessor, alias)
+        user = _build_user_key(mount.accessor, alias)
         until = self._locked.get(user)
         if until is None:
             return
@@ -117,10 +117,10 @@ class Lockout:
         rule = self.rule(mount)
         if rule.disabled:
             return
-        now, user = self._now(), _user(mount.accessor, alias)
+        now, user = self._now(), _build_user_key(mount.accessor, alias)
         failures = count_failure(rule, self._failures.pop(user, None), now)
         if failures.count >= rule.threshold:
-            self._lock(user, now + rule.duration, now)
+            self._lock_user(user, now + rule.duration, now)
             return
         self._failures[user] = failures
         if len(self._failures) > COUNTERS_MAX:
@@ -129,12 +129,12 @@ class Lockout:
     def succeeded(self, mount: Mount, alias: str) -> None:
         """Reset the user's failure counter. Raise PermissionDenied if the user was locked out in the meantime."""
         self.check(mount, alias)
-        self._failures.pop(_user(mount.accessor, alias), None)
+        self._failures.pop(_build_user_key(mount.accessor, alias), None)
 
     def unlock(self, accessor: str, alias: str) -> None:
         """Clear a user's lockout and failure counter."""
-        self._locked.pop(_user(accessor, alias), None)
-        self._failures.pop(_user(accessor, alias), None)
+        self._locked.pop(_build_user_key(accessor, alias), None)
+        self._failures.pop(_build_user_key(accessor, alias), None)
 
     def locked(self, now: float) -> dict[str, list[str]]:
         """Return the locked-out aliases by mount accessor."""
@@ -150,7 +150,7 @@ class Lockout:
             for user in [user for user in known if user[0] == accessor]:
                 del known[user]
 
-    def _lock(self, user: User, until: float, now: float) -> None:
+    def _lock_user(self, user: User, until: float, now: float) -> None:
         self._locked[user] = until
         if len(self._locked) > LOCKS_MAX:
             for old in [old for old, end in self._locked.items() if end <= now]:
@@ -159,12 +159,12 @@ class Lockout:
             self._locked.popitem(last=False)
 
 
-def _user(accessor: str, alias: str) -> User:
+def _build_user_key(accessor: str, alias: str) -> User:
     """Normalize the alias, so that variants that a directory treats as one name share one failure counter."""
     return accessor, without_accents(fold_case(alias))
 
 
-def _seconds(given: Mapping[str, Any], name: str, default: float) -> float:
+def _read_seconds(given: Mapping[str, Any], name: str, default: float) -> float:
     value = given.get(name)
     if value is None or isinstance(value, bool) or not isinstance(value, (str, int, float)):
         return default

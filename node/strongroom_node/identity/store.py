@@ -78,15 +78,15 @@ class IdentityStore:
 
     def is_active(self, entity_id: str) -> bool:
         """Return False if the entity is disabled or deleted, in which case its tokens are unusable."""
-        return self._standing(entity_id).is_active
+        return self._get_standing(entity_id).is_active
 
     def policies_for(self, entity_id: str) -> tuple[str, ...]:
         """Return the sorted policies of the entity and all its groups."""
-        return self._standing(entity_id).policies
+        return self._get_standing(entity_id).policies
 
     def template_context(self, entity_id: str) -> IdentityContext | None:
         """Return the entity's values for policy templates."""
-        return self._standing(entity_id).context
+        return self._get_standing(entity_id).context
 
     def entity_info(self, entity_id: str) -> dict[str, Any] | None:
         """Return the entity data that engines may see."""
@@ -126,12 +126,12 @@ class IdentityStore:
         wanted, spelling = dict(metadata or {}) or None, "" if is_typed else alias_name
         known = self.by_alias(mount.accessor, alias_name)
         alias = None if known is None else known.alias_of(mount.accessor)
-        is_same = alias is not None and alias == _after_login(alias, spelling, wanted, custom_metadata)
-        if known is not None and is_same and not self._moves(mount, known.id, group_aliases):
+        is_same = alias is not None and alias == _apply_login_to_alias(alias, spelling, wanted, custom_metadata)
+        if known is not None and is_same and not self._has_group_changes(mount, known.id, group_aliases):
             return known.id
         with self.view.transaction() as tx:
-            self._rename(tx, mount, alias_name, former_names, wanted)
-            entity = self._login(tx, mount, alias_name, spelling, wanted, custom_metadata)
+            self._rename_alias(tx, mount, alias_name, former_names, wanted)
+            entity = self._record_login(tx, mount, alias_name, spelling, wanted, custom_metadata)
             groups.set_external(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
             await stand()  # a concurrent login wrote the same data; wait until it is applied and readable
@@ -140,17 +140,17 @@ class IdentityStore:
     async def follow_groups(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> None:
         """Synchronize an entity's external groups with those that a mount reports. Ignore a deleted entity."""
         entity = self.entity(entity_id)
-        if entity is None or not self._moves(mount, entity.id, group_aliases):
+        if entity is None or not self._has_group_changes(mount, entity.id, group_aliases):
             return
         with self.view.transaction() as tx:
             if entities.get(tx, entity.id) is not None:
                 groups.set_external(tx, mount.accessor, entity.id, group_aliases)
         await tx.commit()
 
-    def _moves(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> bool:
+    def _has_group_changes(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> bool:
         return any(groups.external_changes(self.view, mount.accessor, entity_id, group_aliases))
 
-    def _rename(
+    def _rename_alias(
         self, tx: Transaction, mount: Mount, name: str, former_names: Sequence[str], metadata: dict[str, str] | None
     ) -> None:
         """Rename a caller's alias to the current name, unless an alias with that name exists.
@@ -163,14 +163,18 @@ class IdentityStore:
         for former in former_names:
             entity = entities.by_alias(tx, mount.accessor, former)
             alias = None if entity is None else entity.alias_of(mount.accessor)
-            if entity is not None and alias is not None and _folded(alias.metadata) == _folded(metadata):
+            if (
+                entity is not None
+                and alias is not None
+                and _lowercase_values(alias.metadata) == _lowercase_values(metadata)
+            ):
                 now = self.now()
                 renamed = msgspec.structs.replace(alias, name=name, spelling="", updated=now)
                 entities.put_alias(tx, entity, renamed, now)
                 _log.info("alias renamed", mount=mount.path, alias=alias.id)
                 return
 
-    def _login(
+    def _record_login(
         self,
         tx: Transaction,
         mount: Mount,
@@ -192,7 +196,7 @@ class IdentityStore:
             # would get the other's permissions. Before its first login, an alias has the case that the operator used.
             _log.warning("login refused, its name is another caller's but for case", mount=mount.path, alias=alias.id)
             raise PermissionDenied("another caller of this auth method has this name in another case")
-        after = _after_login(alias, spelling, metadata, custom_metadata)
+        after = _apply_login_to_alias(alias, spelling, metadata, custom_metadata)
         if after in entity.aliases:
             return entity
         return entities.put_alias(tx, entity, msgspec.structs.replace(after, updated=now), now)
@@ -289,7 +293,7 @@ class IdentityStore:
 
     # --- cached entity status ------------------------------------------------------------------------
 
-    def _standing(self, entity_id: str) -> Standing:
+    def _get_standing(self, entity_id: str) -> Standing:
         epoch = self._barrier.backend.epoch
         if epoch != self._epoch:
             groups_generation = self._barrier.generation("groups")
@@ -303,14 +307,14 @@ class IdentityStore:
         entity = self.entity(entity_id)
         joined = 0 if entity is None else self.view.index_of(keys.ENTITY_JOINED + entity.id)
         if kept is None or kept.entity is not entity or kept.joined != joined:
-            kept = _Kept(entity, joined, _NOBODY if entity is None else self._find_standing(entity))
+            kept = _Kept(entity, joined, _NOBODY if entity is None else self._compute_standing(entity))
             self._standings[entity_id] = kept
             if len(self._standings) > STANDINGS_MAX:
                 self._standings.popitem(last=False)
         kept.generation = self._generation
         return kept.standing
 
-    def _find_standing(self, entity: Entity) -> Standing:
+    def _compute_standing(self, entity: Entity) -> Standing:
         mine = self.groups_of(entity.id)
         policies = sorted({*entity.policies, *(name for group in mine for name in group.policies or ())})
         context = IdentityContext(
@@ -332,12 +336,12 @@ class IdentityStore:
         return Standing(not entity.disabled, tuple(policies), context)
 
 
-def _after_login(
+def _apply_login_to_alias(
     alias: Alias, spelling: str, metadata: dict[str, str] | None, custom_metadata: Mapping[str, str] | None
 ) -> Alias:
     merged = {**(alias.custom_metadata or {}), **custom_metadata} if custom_metadata else alias.custom_metadata
     return msgspec.structs.replace(alias, metadata=metadata, custom_metadata=merged, spelling=spelling)
 
 
-def _folded(metadata: Mapping[str, str] | None) -> dict[str, str]:
+def _lowercase_values(metadata: Mapping[str, str] | None) -> dict[str, str]:
     return {name: lower_case(value) for name, value in (metadata or {}).items()}

@@ -99,14 +99,14 @@ def unseal(key: bytes, token: str, token_key: str) -> TokenEntry | None:
     except (InvalidTag, msgspec.DecodeError):
         return None
     # Root batch tokens are never issued, so this one would have been forged with a stolen key.
-    return None if ROOT in claims.policies else _entry(claims, token_key)
+    return None if ROOT in claims.policies else _build_entry(claims, token_key)
 
 
 def _cipher(key: bytes, header: bytes) -> AESGCM:
     return AESGCM(hmac.digest(key, _CONTEXT + header[1 : 1 + _SALT_BYTES], "sha256"))
 
 
-def _entry(claims: Claims, token_key: str) -> TokenEntry:
+def _build_entry(claims: Claims, token_key: str) -> TokenEntry:
     return TokenEntry(
         key=token_key,
         parent=claims.parent,

@@ -79,9 +79,9 @@ def asked(request: Request) -> Asked:
         meta=given.get("meta", {}),
         display_name=given.get("display_name", ""),
         type=given.get("type", ""),
-        ttl=_seconds(request, "ttl") if given.get("ttl") else _seconds(request, "lease"),
-        explicit_max_ttl=_seconds(request, "explicit_max_ttl"),
-        period=_seconds(request, "period"),
+        ttl=_parse_duration_field(request, "ttl") if given.get("ttl") else _parse_duration_field(request, "lease"),
+        explicit_max_ttl=_parse_duration_field(request, "explicit_max_ttl"),
+        period=_parse_duration_field(request, "period"),
         num_uses=uses,
         renewable=given.get("renewable", True),
         no_parent=given.get("no_parent", False),
@@ -116,9 +116,9 @@ def require_alias(wish: Asked, role: TokenRole | None) -> str:
 
 def draft(wish: Asked, parent: TokenEntry, role: TokenRole | None, around: Circumstances) -> Draft:
     """Determine the properties of the new token. Raise BadRequest if the request is not allowed."""
-    kind = _type(wish, role)
-    _require_id(wish.id, is_sudo=around.is_sudo)
-    policies = _policies(wish, parent, role, is_sudo=around.is_sudo)
+    kind = _resolve_token_type(wish, role)
+    _validate_custom_id(wish.id, is_sudo=around.is_sudo)
+    policies = _resolve_policies(wish, parent, role, is_sudo=around.is_sudo)
     _require_assignable(policies, parent, kind)
     is_orphan = _is_orphan(wish, role, around)
     if wish.period > 0 and not around.is_sudo:
@@ -129,8 +129,8 @@ def draft(wish: Asked, parent: TokenEntry, role: TokenRole | None, around: Circu
         policies=policies,
         path=around.path + (f"/{role.path_suffix}" if role is not None and role.path_suffix else ""),
         meta=wish.meta,
-        display_name=_display_name(wish.display_name),
-        num_uses=_num_uses(wish, role),
+        display_name=_sanitize_display_name(wish.display_name),
+        num_uses=_resolve_num_uses(wish, role),
         creation_time=around.now,
         explicit_max_ttl=wish.explicit_max_ttl,
         period=wish.period,
@@ -138,16 +138,16 @@ def draft(wish: Asked, parent: TokenEntry, role: TokenRole | None, around: Circu
         type=kind,
         entity_id=around.entity_id or ("" if is_orphan else parent.entity_id),
         role="" if role is None else role.name,
-        bound_cidrs=_bound_cidrs(parent, role, is_orphan=is_orphan or bool(around.entity_id)),
+        bound_cidrs=_resolve_bound_cidrs(parent, role, is_orphan=is_orphan or bool(around.entity_id)),
         no_default_policy=wish.no_default_policy,
     )
-    return _with_lifetime(entry, wish, parent, role, around)
+    return _apply_lifetime(entry, wish, parent, role, around)
 
 
-def _with_lifetime(
+def _apply_lifetime(
     entry: TokenEntry, wish: Asked, parent: TokenEntry, role: TokenRole | None, around: Circumstances
 ) -> Draft:
-    explicit_max, period, warnings = _role_limits(wish, role)
+    explicit_max, period, warnings = _apply_role_limits(wish, role)
     ttl, is_root = wish.ttl, ROOT in entry.policies
     ends = 0.0
     if period > 0 or ttl > 0 or not is_root:
@@ -166,7 +166,7 @@ def _with_lifetime(
     return Draft(replace(entry, renewable=False, bound_cidrs=()), warnings)
 
 
-def _role_limits(wish: Asked, role: TokenRole | None) -> tuple[float, float, list[str]]:
+def _apply_role_limits(wish: Asked, role: TokenRole | None) -> tuple[float, float, list[str]]:
     """Return the explicit max TTL and period as limited by the role, with warnings if request and role both set one."""
     if role is None:
         return wish.explicit_max_ttl, wish.period, []
@@ -185,7 +185,7 @@ def _role_limits(wish: Asked, role: TokenRole | None) -> tuple[float, float, lis
     return explicit_max, period, warnings
 
 
-def _type(wish: Asked, role: TokenRole | None) -> str:
+def _resolve_token_type(wish: Asked, role: TokenRole | None) -> str:
     kind = wish.type
     if role is not None:
         if role.token_type in {"service", "batch"}:
@@ -209,7 +209,7 @@ def _type(wish: Asked, role: TokenRole | None) -> str:
     return "batch"
 
 
-def _require_id(token: str, *, is_sudo: bool) -> None:
+def _validate_custom_id(token: str, *, is_sudo: bool) -> None:
     if not token:
         return
     if not is_sudo:
@@ -220,9 +220,9 @@ def _require_id(token: str, *, is_sudo: bool) -> None:
         raise BadRequest("custom token ID cannot have a '.' in the value")
 
 
-def _policies(wish: Asked, parent: TokenEntry, role: TokenRole | None, *, is_sudo: bool) -> tuple[str, ...]:
+def _resolve_policies(wish: Asked, parent: TokenEntry, role: TokenRole | None, *, is_sudo: bool) -> tuple[str, ...]:
     if role is not None and role.rules_policies:
-        found = _role_policies(wish, parent, role)
+        found = _resolve_role_policies(wish, parent, role)
     elif not wish.policies:
         found = sanitized(parent.policies, add_default=False)
     elif is_sudo:
@@ -239,7 +239,7 @@ def _policies(wish: Asked, parent: TokenEntry, role: TokenRole | None, *, is_sud
     return found
 
 
-def _role_policies(wish: Asked, parent: TokenEntry, role: TokenRole) -> tuple[str, ...]:
+def _resolve_role_policies(wish: Asked, parent: TokenEntry, role: TokenRole) -> tuple[str, ...]:
     add_default = (
         not wish.no_default_policy
         and not role.token_no_default_policy
@@ -253,8 +253,8 @@ def _role_policies(wish: Asked, parent: TokenEntry, role: TokenRole) -> tuple[st
         for name in found:
             if name not in allowed and not matches_any(name, globs):
                 raise BadRequest(
-                    f"token policies ({_quoted(found)}) must be subset of the role's allowed policies "
-                    f"({_quoted(allowed)}) or glob policies ({_quoted(globs)})"
+                    f"token policies ({_format_quoted_list(found)}) must be subset of the role's allowed policies "
+                    f"({_format_quoted_list(allowed)}) or glob policies ({_format_quoted_list(globs)})"
                 )
         found = found or allowed
     else:
@@ -288,24 +288,24 @@ def _is_orphan(wish: Asked, role: TokenRole | None, around: Circumstances) -> bo
     return around.is_orphan_path
 
 
-def _bound_cidrs(parent: TokenEntry, role: TokenRole | None, *, is_orphan: bool) -> tuple[str, ...]:
+def _resolve_bound_cidrs(parent: TokenEntry, role: TokenRole | None, *, is_orphan: bool) -> tuple[str, ...]:
     """Return the role's bound CIDRs if there is a role. Otherwise a child token inherits those of its parent."""
     if role is not None:
         return role.token_bound_cidrs
     return () if is_orphan else parent.bound_cidrs
 
 
-def _num_uses(wish: Asked, role: TokenRole | None) -> int:
+def _resolve_num_uses(wish: Asked, role: TokenRole | None) -> int:
     return wish.num_uses if role is None else int(lesser(wish.num_uses, role.token_num_uses))
 
 
-def _display_name(name: str) -> str:
+def _sanitize_display_name(name: str) -> str:
     if len(name) > _DISPLAY_NAME_CHARACTERS_MAX:
         raise BadRequest(f"display_name has more than {_DISPLAY_NAME_CHARACTERS_MAX} characters")
     return _DISPLAY_NAME_REFUSED.sub("-", f"token-{name}").removesuffix("-") if name else "token"
 
 
-def _seconds(request: Request, name: str) -> float:
+def _parse_duration_field(request: Request, name: str) -> float:
     text = request.fields.get(name)
     if not text:
         return 0.0
@@ -318,6 +318,6 @@ def _seconds(request: Request, name: str) -> float:
     return seconds
 
 
-def _quoted(names: tuple[str, ...]) -> str:
+def _format_quoted_list(names: tuple[str, ...]) -> str:
     """Format a list as Go does with %q."""
     return "[" + " ".join(f'"{name}"' for name in names) + "]"

@@ -32,12 +32,12 @@ TIDY_RUNNING: Final = "Tidy operation already in progress."
 
 async def create(engine: TokenEngine, request: Request) -> Response:
     """Create a child of the calling token."""
-    return await _create(engine, request, None)
+    return await _create_token(engine, request, None)
 
 
 async def create_orphan(engine: TokenEngine, request: Request) -> Response:
     """Create a token without a parent."""
-    return await _create(engine, request, None, is_orphan_path=True)
+    return await _create_token(engine, request, None, is_orphan_path=True)
 
 
 async def create_by_role(engine: TokenEngine, request: Request) -> Response:
@@ -46,10 +46,10 @@ async def create_by_role(engine: TokenEngine, request: Request) -> Response:
     role = engine.role(name)
     if role is None:
         raise BadRequest(f"unknown role {name}")
-    return await _create(engine, request, role)
+    return await _create_token(engine, request, role)
 
 
-async def _create(
+async def _create_token(
     engine: TokenEngine, request: Request, role: TokenRole | None, *, is_orphan_path: bool = False
 ) -> Response:
     support = engine.support
@@ -80,34 +80,34 @@ async def lookup(engine: TokenEngine, request: Request) -> Response:
     entry = request.auth if token == request.token and request.auth is not None else engine.store.lookup(token)
     if entry is None:
         raise PermissionDenied("bad token")
-    return _described(engine, entry, token)
+    return _build_lookup_response(engine, entry, token)
 
 
 async def lookup_self(engine: TokenEngine, request: Request) -> Response:
     """Return the properties of the calling token."""
     if request.auth is None:
         raise PermissionDenied
-    return _described(engine, request.auth, request.token)
+    return _build_lookup_response(engine, request.auth, request.token)
 
 
 async def lookup_accessor(engine: TokenEngine, request: Request) -> Response:
     """Return the properties of the token with this accessor, without the token ID."""
-    return _described(engine, _by_accessor(engine, request), "")
+    return _build_lookup_response(engine, _lookup_by_accessor(engine, request), "")
 
 
-def _described(engine: TokenEngine, entry: TokenEntry, token: str) -> Response:
+def _build_lookup_response(engine: TokenEngine, entry: TokenEntry, token: str) -> Response:
     identity = engine.support.identity_policies(entry.entity_id) if entry.entity_id else ()
     return Response(data=answers.description(entry, token, identity, engine.store.now()))
 
 
-def _by_accessor(engine: TokenEngine, request: Request) -> TokenEntry:
-    entry = engine.store.lookup_accessor(_accessor(request))
+def _lookup_by_accessor(engine: TokenEngine, request: Request) -> TokenEntry:
+    entry = engine.store.lookup_accessor(_require_accessor(request))
     if entry is None:
         raise BadRequest("1 error occurred:\n\t* invalid accessor\n\n")
     return entry
 
 
-def _accessor(request: Request) -> str:
+def _require_accessor(request: Request) -> str:
     accessor: str = request.get("accessor", "")
     if not accessor:
         raise BadRequest("1 error occurred:\n\t* missing accessor\n\n")
@@ -140,25 +140,25 @@ async def renew(engine: TokenEngine, request: Request) -> Response:
     entry = engine.store.lookup(token)
     if entry is None:
         raise BadRequest("token not found")
-    return await _renew(engine, request, entry, token)
+    return await _renew_token(engine, request, entry, token)
 
 
 async def renew_self(engine: TokenEngine, request: Request) -> Response:
     """Renew the calling token."""
     if request.auth is None:
         raise PermissionDenied
-    return await _renew(engine, request, request.auth, request.token)
+    return await _renew_token(engine, request, request.auth, request.token)
 
 
 async def renew_accessor(engine: TokenEngine, request: Request) -> Response:
     """Renew the token with this accessor."""
-    return await _renew(engine, request, _by_accessor(engine, request), "")
+    return await _renew_token(engine, request, _lookup_by_accessor(engine, request), "")
 
 
-async def _renew(engine: TokenEngine, request: Request, entry: TokenEntry, token: str) -> Response:
+async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry, token: str) -> Response:
     require_renewable(entry)
     increment = max(0.0, request.get("increment", 0.0))
-    wished = await _wished(engine, request, entry)
+    wished = await _resolve_renewal_ttls(engine, request, entry)
     limits = engine.support.limits(entry.path)
 
     def decide(stored: TokenEntry) -> Grant:
@@ -177,7 +177,7 @@ async def _renew(engine: TokenEngine, request: Request, entry: TokenEntry, token
     return Response(auth=auth, warnings=granted.warnings)
 
 
-async def _wished(engine: TokenEngine, request: Request, entry: TokenEntry) -> Wish:
+async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: TokenEntry) -> Wish:
     """Return the TTL settings that currently apply to a token, from its role or the auth method that issued it."""
     same = Wish(ttl=entry.ttl, period=entry.period)
     if not entry.path.startswith("auth/token/"):
@@ -201,22 +201,22 @@ async def revoke(engine: TokenEngine, request: Request) -> None:
         raise BadRequest("missing token ID")
     entry = engine.store.lookup(token)
     if entry is not None:
-        await _revoke(engine, entry)
+        await _revoke_token(engine, entry)
 
 
 async def revoke_self(engine: TokenEngine, request: Request) -> None:
     """Revoke the calling token and its children."""
     if request.auth is None:
         raise PermissionDenied
-    await _revoke(engine, request.auth)
+    await _revoke_token(engine, request.auth)
 
 
 async def revoke_accessor(engine: TokenEngine, request: Request) -> Response | None:
     """Revoke the token with this accessor and its children."""
-    entry = engine.store.lookup_accessor(_accessor(request))
+    entry = engine.store.lookup_accessor(_require_accessor(request))
     if entry is None:
         return Response(warnings=["No token found with this accessor"])
-    await _revoke(engine, entry)
+    await _revoke_token(engine, entry)
     return None
 
 
@@ -234,7 +234,7 @@ async def revoke_orphan(engine: TokenEngine, request: Request) -> None:
     await engine.store.revoke_orphan(entry.key)
 
 
-async def _revoke(engine: TokenEngine, entry: TokenEntry) -> None:
+async def _revoke_token(engine: TokenEngine, entry: TokenEntry) -> None:
     _require_revocable(entry)
     await engine.store.revoke(entry.key)
 
@@ -316,14 +316,14 @@ PATHS: Final = (
 )
 
 
-def _unwired(context: MountContext) -> Engine:
+def _reject_direct_creation(context: MountContext) -> Engine:
     raise TypeError(f"the token engine at {context.mount.path} needs its store: the core makes it")
 
 
 ENGINE = EngineType(
     name="token",
     summary="Tokens that tokens make.",
-    make=_unwired,
+    make=_reject_direct_creation,
     paths=PATHS,
     is_auth=True,
     built_in_mount_only=True,

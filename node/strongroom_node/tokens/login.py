@@ -30,7 +30,7 @@ def draft(login: Login, entity_id: str, identity_policies: tuple[str, ...], plac
     _require_assignable(sanitized([*policies, *identity_policies], add_default=False))
     wish = Wish(ttl=wished.ttl, period=wished.period, max_ttl=wished.max_ttl, explicit_max_ttl=wished.explicit_max_ttl)
     granted = grant(wish, place.limits, now, now)
-    kind, warnings = _kind(wished, place.token_type), list(granted.warnings)
+    kind, warnings = _resolve_token_type(wished, place.token_type), list(granted.warnings)
     entry = TokenEntry(
         key="",
         policies=policies,
@@ -60,7 +60,7 @@ def draft(login: Login, entity_id: str, identity_policies: tuple[str, ...], plac
     return Draft(entry, warnings)
 
 
-def _kind(wished: TokenParams, of_mount: str) -> str:
+def _resolve_token_type(wished: TokenParams, of_mount: str) -> str:
     """Return "service" or "batch". A use limit selects a service token unless the mount forces a type."""
     kind = kind_of_token(wished.type, of_mount)
     return "service" if wished.num_uses and of_mount not in _FORCED else kind

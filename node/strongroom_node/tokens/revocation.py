@@ -43,12 +43,12 @@ class TokenTree:
             with self._view.transaction() as tx:
                 steps = STEPS_MAX
                 while stack and steps > 0:
-                    steps -= self._step(tx, stack, roots, steps)
+                    steps -= self._revoke_next(tx, stack, roots, steps)
             commits.add(tx)
         await commits.finish()
         self._index.wake()
 
-    def _step(self, tx: Transaction, stack: list[tuple[str, str]], roots: dict[str, None], steps: int) -> int:
+    def _revoke_next(self, tx: Transaction, stack: list[tuple[str, str]], roots: dict[str, None], steps: int) -> int:
         """Descend to the children of the top token on the stack, or delete it if it has none. Return the cost.
 
         The stack holds salted IDs, each with the parent under which it was listed.
@@ -59,7 +59,7 @@ class TokenTree:
             cost = self._mark(tx, key, "tree", is_root=key in roots)
             stack.extend((child, key) for child in children)
             return cost + 1
-        cost, is_gone = self._take(tx, key, steps)
+        cost, is_gone = self._delete_token(tx, key, steps)
         if is_gone:
             stack.pop()
             if parent:
@@ -75,9 +75,9 @@ class TokenTree:
                 if len(children) == STEPS_MAX:
                     self._mark(tx, key, "spare", is_root=True)
                 for child in children:
-                    self._orphan(tx, key, child)
+                    self._orphan_child(tx, key, child)
                 if len(children) < STEPS_MAX:
-                    _, is_gone = self._take(tx, key, STEPS_MAX)
+                    _, is_gone = self._delete_token(tx, key, STEPS_MAX)
                     if not is_gone:
                         self._mark(tx, key, "spare", is_root=True)
             await tx.commit()
@@ -85,9 +85,9 @@ class TokenTree:
 
     def remove(self, tx: Transaction, key: str) -> None:
         """Delete a token that has no children and few leases, in a single transaction."""
-        self._take(tx, key, STEPS_MAX)
+        self._delete_token(tx, key, STEPS_MAX)
 
-    def _orphan(self, tx: Transaction, parent: str, child: str) -> None:
+    def _orphan_child(self, tx: Transaction, parent: str, child: str) -> None:
         tx.delete(f"parent/{parent}/{child}")
         packed = tx.get("id/" + child)
         if packed is not None:
@@ -110,7 +110,7 @@ class TokenTree:
         tx.put("id/" + key, encode_entry(marked))
         return 3
 
-    def _take(self, tx: Transaction, key: str, steps: int) -> tuple[int, bool]:
+    def _delete_token(self, tx: Transaction, key: str, steps: int) -> tuple[int, bool]:
         """Delete a childless token with its cubbyhole and lease, and expire the leases of its secrets immediately.
 
         Returns the cost and whether the deletion is complete. Work that exceeds `steps` continues in the next
@@ -145,8 +145,8 @@ class TokenTree:
 
     async def tidy(self) -> int:
         """Delete accessors, parent index entries and cubbyholes whose token no longer exists. Return the count."""
-        removed = await self._tidy("accessor", self._accessor_is_lost)
-        removed += await self._tidy("parent", self._place_is_lost)
+        removed = await self._tidy_index("accessor", self._is_accessor_dangling)
+        removed += await self._tidy_index("parent", self._is_parent_link_dangling)
         after = ""
         while names := self._cubbyholes.list_page(after=after, limit=STEPS_MAX):
             for name in names:
@@ -156,7 +156,7 @@ class TokenTree:
             after = names[-1]
         return removed
 
-    async def _tidy(self, folder: str, is_lost: Callable[[Transaction, str], bool]) -> int:
+    async def _tidy_index(self, folder: str, is_lost: Callable[[Transaction, str], bool]) -> int:
         removed, after = 0, ""
         while keys := self._view.walk(folder, after=after, limit=STEPS_MAX):
             with self._view.transaction() as tx:
@@ -170,11 +170,11 @@ class TokenTree:
             after = keys[-1]
         return removed
 
-    def _accessor_is_lost(self, tx: Transaction, name: str) -> bool:
+    def _is_accessor_dangling(self, tx: Transaction, name: str) -> bool:
         packed = tx.get("accessor/" + name)
         return packed is not None and tx.get("id/" + decode_accessor(packed).key) is None
 
-    def _place_is_lost(self, tx: Transaction, name: str) -> bool:
+    def _is_parent_link_dangling(self, tx: Transaction, name: str) -> bool:
         return tx.get("id/" + name.rpartition("/")[2]) is None
 
     async def _remove_cubbyhole(self, key: str) -> int:

@@ -89,9 +89,9 @@ FIELDS: Final[dict[str, Field]] = {
 
 def updated(role: TokenRole, request: Request, system_max: float) -> tuple[TokenRole, list[str]]:
     """Return the role updated with the request's fields, and warnings. Raise BadRequest if the result is invalid."""
-    changes, warnings = _changes(request)
+    changes, warnings = _parse_changes(request)
     changed = replace(role, **changes)
-    _require_sound(changed)
+    _validate_role(changed)
     if changed.token_explicit_max_ttl > system_max:
         warnings.append(
             f"Given explicit max TTL of {int(changed.token_explicit_max_ttl)} is greater than system/mount allowed "
@@ -101,7 +101,7 @@ def updated(role: TokenRole, request: Request, system_max: float) -> tuple[Token
     return changed, warnings
 
 
-def _changes(request: Request) -> tuple[dict[str, Any], list[str]]:
+def _parse_changes(request: Request) -> tuple[dict[str, Any], list[str]]:
     changes: dict[str, Any] = {}
     for name in ("orphan", "renewable", "token_num_uses", "token_no_default_policy"):
         if request.has(name):
@@ -118,15 +118,15 @@ def _changes(request: Request) -> tuple[dict[str, Any], list[str]]:
             changes[name] = deduplicated(request.get(name))
     warnings = []
     for name in ("period", "explicit_max_ttl", "bound_cidrs"):
-        changes.update(_renamed(request, name))
+        changes.update(_read_renamed_field(request, name))
         if request.has(name) and request.has(f"token_{name}"):
             warnings.append(
                 f"Both 'token_{name}' and deprecated '{name}' value supplied, ignoring the deprecated value"
             )
     if request.has("path_suffix"):
-        changes["path_suffix"] = _path_suffix(request.get("path_suffix"))
+        changes["path_suffix"] = _validate_path_suffix(request.get("path_suffix"))
     if request.has("token_type"):
-        changes["token_type"] = _token_type(request.get("token_type"))
+        changes["token_type"] = _parse_token_type(request.get("token_type"))
     return changes, warnings
 
 
@@ -158,29 +158,29 @@ def shown(role: TokenRole) -> dict[str, Any]:
     return data
 
 
-def _renamed(request: Request, old: str) -> dict[str, Any]:
+def _read_renamed_field(request: Request, old: str) -> dict[str, Any]:
     """Read a field under its current or deprecated name. Keep the deprecated field only if the request used it."""
     new = f"token_{old}"
     empty: Any = () if old == "bound_cidrs" else 0.0
     if request.has(new):
-        return {new: _value(old, request.get(new)), old: empty}
+        return {new: _parse_field_value(old, request.get(new)), old: empty}
     if request.has(old):
-        value = _value(old, request.get(old))
+        value = _parse_field_value(old, request.get(old))
         return {new: value, old: value}
     return {}
 
 
-def _value(name: str, value: Any) -> Any:
+def _parse_field_value(name: str, value: Any) -> Any:
     return parse_cidrs(value) if name == "bound_cidrs" else value
 
 
-def _path_suffix(suffix: str) -> str:
+def _validate_path_suffix(suffix: str) -> str:
     if suffix and not _SUFFIX.fullmatch(suffix):
         raise BadRequest(f"given role path suffix contains invalid characters; must match {_SUFFIX_SHOWN}")
     return suffix
 
 
-def _token_type(name: str) -> str:
+def _parse_token_type(name: str) -> str:
     if name in {"", "default"}:
         return "default-service"
     if name not in _TYPES:
@@ -188,7 +188,7 @@ def _token_type(name: str) -> str:
     return name
 
 
-def _require_sound(role: TokenRole) -> None:
+def _validate_role(role: TokenRole) -> None:
     if role.token_num_uses < 0:
         raise BadRequest("error parsing role fields: 'token_num_uses' cannot be negative")
     if role.token_type != "batch":

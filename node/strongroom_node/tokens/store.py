@@ -240,12 +240,12 @@ class TokenStore:
                 raise PermissionDenied
             used = replace(stored, num_uses=stored.num_uses - 1 or LAST_USE)
             if used.num_uses == LAST_USE:
-                used = self._due_soon(tx, used)
+                used = self._schedule_last_use_revocation(tx, used)
             tx.put("id/" + entry.key, encode_entry(used))
         await tx.commit()
         return used
 
-    def _due_soon(self, tx: Transaction, entry: TokenEntry) -> TokenEntry:
+    def _schedule_last_use_revocation(self, tx: Transaction, entry: TokenEntry) -> TokenEntry:
         due = self.now() + LAST_USE_SECONDS_MAX
         if entry.due and entry.due < due:
             return entry

@@ -55,9 +55,9 @@ class Gate:
 
     def requirement(self, enforcements: Collection[Enforcement]) -> dict[str, object]:
         """Describe the enforcements for a login response. Each one is satisfied by any one of its methods."""
-        return {enforcement.name: {"any": self._choices(enforcement)} for enforcement in enforcements}
+        return {enforcement.name: {"any": self._describe_methods(enforcement)} for enforcement in enforcements}
 
-    def _choices(self, enforcement: Enforcement) -> list[dict[str, object]]:
+    def _describe_methods(self, enforcement: Enforcement) -> list[dict[str, object]]:
         found = (self._store.method(method_id) for method_id in enforcement.mfa_method_ids)
         return [
             {"type": method.type, "id": method.id, "uses_passcode": method.uses_passcode, "name": method.name}
@@ -73,9 +73,9 @@ class Gate:
         shown: set[str] = set()
         for enforcement in enforcements:
             if shown.isdisjoint(enforcement.mfa_method_ids):
-                shown.add(await self._satisfy(enforcement, person, factors))
+                shown.add(await self._satisfy_enforcement(enforcement, person, factors))
 
-    async def _satisfy(self, enforcement: Enforcement, person: Person, factors: Factors) -> str:
+    async def _satisfy_enforcement(self, enforcement: Enforcement, person: Person, factors: Factors) -> str:
         reasons: list[str] = []
         for method_id in enforcement.mfa_method_ids:
             method = self._store.method(method_id)
@@ -83,7 +83,7 @@ class Gate:
             if method is None or given is None:
                 continue
             try:
-                await self._prove(method, person, passcode_of(given))
+                await self._validate_factor(method, person, passcode_of(given))
             except FactorRefused as refusal:
                 reasons.append(str(refusal))
             except WebFailed as failure:
@@ -96,12 +96,12 @@ class Gate:
         told = errors_occurred([*reasons, f"login MFA validation failed for methodID: [{ids}]"])
         raise PermissionDenied(f"failed to satisfy enforcement {enforcement.name}. error: {told}")
 
-    async def _prove(self, method: Method, person: Person, passcode: str) -> None:
+    async def _validate_factor(self, method: Method, person: Person, passcode: str) -> None:
         """Validate one second factor. Raise FactorRefused if it is rejected, or WebFailed if the service fails."""
         if isinstance(method.settings, TOTPSettings):
             await self._check_passcode(method, method.settings, person.identity.id, passcode)
         else:
-            await self._ask_service(method, person, passcode)
+            await self._validate_with_service(method, person, passcode)
 
     async def _check_passcode(self, method: Method, settings: TOTPSettings, entity_id: str, passcode: str) -> None:
         """Validate a TOTP passcode. Accept it only once, and reject older ones afterward (RFC 6238, section 5.2)."""
@@ -111,40 +111,40 @@ class Gate:
             tries = tx.get_checked(records.TRIES + path, records.decode_tries) or Tries()
             if secret is None:
                 raise FactorRefused(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
-            _require_patience(tries, settings.max_validation_attempts, secret.period, now)
+            _enforce_backoff(tries, settings.max_validation_attempts, secret.period, now)
             used = max(secret.periods_of(passcode, now), default=-1)
             is_fresh = used > tries.used
-            tx.put(records.TRIES + path, records.encode(Tries(used=used) if is_fresh else _failed(tries, now)))
+            tx.put(records.TRIES + path, records.encode(Tries(used=used) if is_fresh else _add_failures(tries, now)))
         await tx.commit()
         if used < 0:
             raise FactorRefused("MFA credentials not supplied or incorrect")
         if not is_fresh:
             raise FactorRefused(f"code already used; new code is available in {secret.period} seconds")
 
-    async def _ask_service(self, method: Method, person: Person, passcode: str) -> None:
+    async def _validate_with_service(self, method: Method, person: Person, passcode: str) -> None:
         """Validate with an external service. Count the attempt first, so concurrent logins cannot bypass the limit."""
         username, path = username_of(method, person.identity), f"{records.TRIES}{method.id}/{person.identity.id}"
-        await self._count(path, 1)
+        await self._count_attempts(path, 1)
         started = self._outside.now()
         try:
             caller = Caller(username, person.address, passcode)
             await confirm_for(method.type)(self._outside, method.settings, caller)
         except WebFailed:
             if self._outside.now() - started < CONFIRM_SECONDS_MAX:
-                await self._count(path, -1)  # the call failed early, so the user was not prompted
+                await self._count_attempts(path, -1)  # the call failed early, so the user was not prompted
             raise
         with self._store.view.transaction() as tx:
             tx.delete(path)
         await tx.commit()
 
-    async def _count(self, path: str, more: int) -> None:
+    async def _count_attempts(self, path: str, more: int) -> None:
         """Add `more` to the failed attempts. Raise FactorRefused if a new attempt comes during the backoff."""
         now = self._store.now()
         with self._store.view.transaction() as tx:
             tries = tx.get_checked(path, records.decode_tries) or Tries()
             if more > 0:
-                _require_patience(tries, SERVICE_TRIES_MAX, SERVICE_PAUSE_SECONDS, now)
-            tx.put(path, records.encode(_failed(tries, now, more)))
+                _enforce_backoff(tries, SERVICE_TRIES_MAX, SERVICE_PAUSE_SECONDS, now)
+            tx.put(path, records.encode(_add_failures(tries, now, more)))
         await tx.commit()
 
 
@@ -157,11 +157,11 @@ def username_of(method: Method, identity: IdentityContext) -> str:
     return username
 
 
-def _failed(tries: Tries, now: float, more: int = 1) -> Tries:
+def _add_failures(tries: Tries, now: float, more: int = 1) -> Tries:
     return Tries(failures=max(0, tries.failures + more), last=now, used=tries.used)
 
 
-def _require_patience(tries: Tries, allowed: int, pause: float, now: float) -> None:
+def _enforce_backoff(tries: Tries, allowed: int, pause: float, now: float) -> None:
     left = pause_left(tries, allowed, pause, now)
     if left > 0:
         raise FactorRefused(

@@ -84,7 +84,7 @@ class PendingLogins:
                     tx.delete(records.DUE + due)
                     tx.delete(records.LOGIN + due.partition("/")[2])
             tx.put(records.LOGIN + made, _encode(pending))
-            tx.put(_due(made, pending), b"")
+            tx.put(_build_expiry_key(made, pending), b"")
         await tx.commit()
         return made
 
@@ -98,7 +98,7 @@ class PendingLogins:
             pending = self._waiting(tx.get(records.LOGIN + login_id))
             if pending is not None:
                 tx.delete(records.LOGIN + login_id)
-                tx.delete(_due(login_id, pending))
+                tx.delete(_build_expiry_key(login_id, pending))
         await tx.commit()
         return pending
 
@@ -107,5 +107,5 @@ class PendingLogins:
         return pending if pending is not None and self._now() < pending.ends else None
 
 
-def _due(login_id: str, pending: Pending) -> str:
+def _build_expiry_key(login_id: str, pending: Pending) -> str:
     return f"{records.DUE}{math.ceil(pending.ends * _MILLISECONDS):016x}/{login_id}"

@@ -36,7 +36,7 @@ class MFAStore:
 
     def methods(self) -> list[Method]:
         """Return all methods, sorted by ID."""
-        return self._all(records.METHOD, records.decode_method)
+        return self._read_records(records.METHOD, records.decode_method)
 
     async def put_method(self, method_id: str, name: str, settings: records.Settings) -> str:
         """Update the method with this ID or name, or create a method. Return its ID.
@@ -44,8 +44,8 @@ class MFAStore:
         Raises BadRequest if no method of this type has the ID, or if another method has the name.
         """
         with self.view.transaction() as tx:
-            named = next((method for method in self._methods_in(tx) if name and method.name == name), None)
-            found = self._method_in(tx, method_id) if method_id else named
+            named = next((method for method in self._read_methods(tx) if name and method.name == name), None)
+            found = self._read_method(tx, method_id) if method_id else named
             if method_id and (found is None or found.type != records.type_of(settings)):
                 raise BadRequest(f'no MFA method of this type has the ID "{method_id[:64]}"')
             if named is not None and (found is None or found.id != named.id or found.type != records.type_of(settings)):
@@ -66,7 +66,7 @@ class MFAStore:
         more = True
         while more:
             with self.view.transaction() as tx:
-                method = self._method_in(tx, method_id)
+                method = self._read_method(tx, method_id)
                 if method is None or method.type != kind:
                     return
                 self._require_unused(tx, method_id)
@@ -83,11 +83,11 @@ class MFAStore:
             if found is not None and method_id in found.mfa_method_ids:
                 raise BadRequest(f"methodID is still used by an enforcement configuration with ID: {found.id}")
 
-    def _method_in(self, tx: Transaction, method_id: str) -> Method | None:
+    def _read_method(self, tx: Transaction, method_id: str) -> Method | None:
         return tx.get_checked(records.METHOD + method_id, records.decode_method) if is_id(method_id) else None
 
-    def _methods_in(self, tx: Transaction) -> Iterable[Method]:
-        found = (self._method_in(tx, method_id) for method_id in tx.list_page(records.METHOD))
+    def _read_methods(self, tx: Transaction) -> Iterable[Method]:
+        found = (self._read_method(tx, method_id) for method_id in tx.list_page(records.METHOD))
         return (method for method in found if method is not None)
 
     # --- enforcements --------------------------------------------------------------------------------
@@ -98,13 +98,13 @@ class MFAStore:
 
     def enforcements(self) -> list[Enforcement]:
         """Return all enforcements, sorted by name."""
-        return self._all(records.ENFORCEMENT, records.decode_enforcement)
+        return self._read_records(records.ENFORCEMENT, records.decode_enforcement)
 
     async def put_enforcement(self, enforcement: Enforcement) -> None:
         """Write an enforcement; an existing one keeps its ID. Raise BadRequest if one of its methods does not exist."""
         path = records.ENFORCEMENT + name_key(enforcement.name)
         with self.view.transaction() as tx:
-            if any(self._method_in(tx, method_id) is None for method_id in enforcement.mfa_method_ids):
+            if any(self._read_method(tx, method_id) is None for method_id in enforcement.mfa_method_ids):
                 raise BadRequest("one of the provided method ids doesn't exist")
             before = tx.get_checked(path, records.decode_enforcement)
             made = msgspec.structs.replace(enforcement, id=random_uuid() if before is None else before.id)
@@ -137,14 +137,14 @@ class MFAStore:
     async def destroy_secret(self, method_id: str, entity_id: str) -> None:
         """Delete an entity's secret and failed attempts for a method."""
         with self.view.transaction() as tx:
-            _forget(tx, method_id, entity_id)
+            _delete_secret_and_attempts(tx, method_id, entity_id)
         await tx.commit()
 
     def forget(self, tx: Transaction, entity_id: str) -> None:
         """Delete all secrets and failed attempts of an entity that is being deleted, in the caller's transaction."""
         own = tx.at(self.view)
         for method_id in own.list_page(records.METHOD):
-            _forget(own, method_id, entity_id)
+            _delete_secret_and_attempts(own, method_id, entity_id)
 
     def merge(self, tx: Transaction, target_id: str, source_id: str, *, keep_targets: bool) -> None:
         """Move the source entity's secrets to the target entity, in the caller's transaction.
@@ -164,14 +164,14 @@ class MFAStore:
                     record = own.get(f"{folder}{method_id}/{source_id}")
                     if record is not None:
                         own.put(f"{folder}{method_id}/{target_id}", record)
-            _forget(own, method_id, source_id)
+            _delete_secret_and_attempts(own, method_id, source_id)
 
-    def _all(self, folder: str, decode: Callable[[bytes], T]) -> list[T]:
+    def _read_records(self, folder: str, decode: Callable[[bytes], T]) -> list[T]:
         found = (self.view.get_checked(folder + key, decode) for key in self.view.list_page(folder))
         return [record for record in found if record is not None]
 
 
-def _forget(tx: Transaction, method_id: str, entity_id: str) -> None:
+def _delete_secret_and_attempts(tx: Transaction, method_id: str, entity_id: str) -> None:
     for folder in (records.SECRET, records.TRIES):
         if tx.get(f"{folder}{method_id}/{entity_id}") is not None:
             tx.delete(f"{folder}{method_id}/{entity_id}")

@@ -28,7 +28,7 @@ _AUTH: Final = "/auth/v2/auth"
 async def confirm(outside: Outside, settings: DuoSettings, caller: Caller) -> None:
     """Run Duo's preauth check, then authenticate the user by push or passcode if Duo requires it."""
     who = {"username": caller.username}
-    need = member(await _call(outside, settings, _PREAUTH, who), "response", "result")
+    need = member(await _call_api(outside, settings, _PREAUTH, who), "response", "result")
     if need == "allow":
         return  # Duo's policy lets this user bypass MFA
     if need != "auth":
@@ -41,12 +41,12 @@ async def confirm(outside: Outside, settings: DuoSettings, caller: Caller) -> No
     else:
         asked |= {"factor": "push", "device": "auto", "pushinfo": settings.push_info}
     asked = {name: value for name, value in asked.items() if value}
-    result = member(await _call(outside, settings, _AUTH, asked), "response", "result")
+    result = member(await _call_api(outside, settings, _AUTH, asked), "response", "result")
     if result != "allow":
         raise FactorRefused("the login was not confirmed at Duo")
 
 
-async def _call(outside: Outside, settings: DuoSettings, path: str, fields: Mapping[str, str]) -> Any:
+async def _call_api(outside: Outside, settings: DuoSettings, path: str, fields: Mapping[str, str]) -> Any:
     body, date = form(fields), formatdate(outside.now())
     headers = {
         "Authorization": authorization(settings, "POST", path, body, date),

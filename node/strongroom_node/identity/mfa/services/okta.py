@@ -23,26 +23,26 @@ _NOT_FOUND: Final = 404
 
 async def confirm(outside: Outside, settings: OktaSettings, caller: Caller) -> None:
     """Send a push notification to the user's device and poll for the result."""
-    user = await _user(outside, settings, caller.username)
-    factors = await _call(outside, settings, "GET", f"users/{user}/factors")
-    factor = next((_id(found) for found in factors if _is_push(found)), "") if isinstance(factors, list) else ""
+    user = await _fetch_user_id(outside, settings, caller.username)
+    factors = await _call_api(outside, settings, "GET", f"users/{user}/factors")
+    factor = next((_quote_id(found) for found in factors if _is_push(found)), "") if isinstance(factors, list) else ""
     if not factor:
         raise FactorRefused("this user has no device that Okta could ask")
     verifying = f"users/{user}/factors/{factor}"
-    answer = await _call(outside, settings, "POST", f"{verifying}/verify")
+    answer = await _call_api(outside, settings, "POST", f"{verifying}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
     transaction = quote(str(member(answer, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
     until = outside.now() + CONFIRM_SECONDS_MAX
     while (result := member(answer, "factorResult")) == "WAITING" and transaction and outside.now() < until:
         await outside.sleep(_POLL_SECONDS)
-        answer = await _call(outside, settings, "GET", f"{verifying}/transactions/{transaction}")
+        answer = await _call_api(outside, settings, "GET", f"{verifying}/transactions/{transaction}")
     if result != "SUCCESS":
         raise FactorRefused("the login was not confirmed at Okta")
 
 
-async def _user(outside: Outside, settings: OktaSettings, username: str) -> str:
-    found = await _call(outside, settings, "GET", f"users/{quote(username, safe='')}")
-    user = _id(found)
+async def _fetch_user_id(outside: Outside, settings: OktaSettings, username: str) -> str:
+    found = await _call_api(outside, settings, "GET", f"users/{quote(username, safe='')}")
+    user = _quote_id(found)
     if not user:
         raise FactorRefused("Okta does not know this user")
     email = str(member(found, "profile", "email") or "")
@@ -51,7 +51,7 @@ async def _user(outside: Outside, settings: OktaSettings, username: str) -> str:
     return user
 
 
-async def _call(outside: Outside, settings: OktaSettings, method: str, path: str) -> Any:
+async def _call_api(outside: Outside, settings: OktaSettings, method: str, path: str) -> Any:
     url = f"https://{settings.org_name}.{settings.base_url}/api/v1/{path}"
     headers = {
         "Authorization": f"SSWS {settings.api_token}",
@@ -67,6 +67,6 @@ def _is_push(factor: Any) -> bool:
     return all(member(factor, name) == value for name, value in wanted.items())
 
 
-def _id(found: Any) -> str:
+def _quote_id(found: Any) -> str:
     """Return the ID of an Okta object, percent-encoded for use in a URL path."""
     return quote(str(member(found, "id") or ""), safe="")

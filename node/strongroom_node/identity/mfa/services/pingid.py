@@ -34,14 +34,14 @@ async def confirm(outside: Outside, settings: PingIDSettings, caller: Caller) ->
         "POST",
         f"{settings.idp_url.rstrip('/')}/rest/4/authonline/do",
         headers={"Content-Type": "application/json"},
-        body=sign(settings, {"reqHeader": _header(outside, settings), "reqBody": wanted}),
+        body=sign(settings, {"reqHeader": _build_request_header(outside, settings), "reqBody": wanted}),
         seconds=CONFIRM_SECONDS_MAX,
     )
     if member(open_answer(settings, answer.body), "responseBody", "errorId") != _SUCCESS:
         raise FactorRefused("the login was not confirmed at PingID")
 
 
-def _header(outside: Outside, settings: PingIDSettings) -> dict[str, Any]:
+def _build_request_header(outside: Outside, settings: PingIDSettings) -> dict[str, Any]:
     moment = datetime.fromtimestamp(outside.now(), UTC)
     return {
         "locale": "en",
