@@ -1,1 +1,1 @@
-"""Secrets engines: one folder each, listed in `registry.py`."""
+"""Secrets engines: one package each, listed in `registry.py`."""

@@ -1,4 +1,4 @@
-"""The secrets engines that come with a node. Modules are imported when first mounted."""
+"""The built-in secrets engines. Each module is imported when the engine is first mounted."""
 
 from importlib import import_module
 from typing import Final
@@ -21,19 +21,19 @@ ALIASES: Final[dict[str, tuple[str, dict[str, str]]]] = {
     "kv-v1": ("kv", {"version": "1"}),
     "kv-v2": ("kv", {"version": "2"}),
 }
-"""Names that clients mount under, with the type and the options they stand for."""
+"""Aliases that clients use as a mount type, with the actual type and the implied options."""
 
 LEGACY_TYPES: Final[dict[str, str]] = {"generic": "kv"}
-"""Former names of engines. Unlike an alias, such a name stays the type that the mount reports."""
+"""Former names of engines. Unlike an alias, a legacy name remains the type that the mount reports."""
 
 
 def load(name: str) -> EngineType:
-    """The engine type of a name. Raises KeyError for a name that is not in `BUILTIN`."""
+    """Import and return the engine type with this name. Raise KeyError if it is not in `BUILTIN`."""
     engine: EngineType = import_module(BUILTIN[name]).ENGINE
     return engine
 
 
 def list_database_plugins() -> list[str]:
-    """List the names that a connection of the database engine takes as `plugin_name`."""
+    """List the names that a connection of the database engine accepts as `plugin_name`."""
     names: list[str] = import_module(f"{BUILTIN['database']}.plugins.registry").list_names()
     return names

@@ -1,4 +1,4 @@
-"""Each token's own private storage, which ends with the token."""
+"""The cubbyhole engine: private storage for each token, deleted when the token expires or is revoked."""
 
 from typing import Any, Final
 
@@ -15,10 +15,10 @@ _DECODER = msgspec.json.Decoder(dict[str, Any])
 
 
 class CubbyholeEngine(Engine):
-    """Keeps JSON objects below the salted id of the token that asks, where token revocation clears them."""
+    """A cubbyhole mount. JSON objects are stored under the caller's salted token ID, which token revocation clears."""
 
     def place(self, request: Request, path: str) -> str:
-        """The storage path of the caller's object. Raises BadRequest for a token that can have none."""
+        """Return the storage path of the caller's object. Raise BadRequest unless the token is a service token."""
         entry = request.auth
         if entry is None:
             raise PermissionDenied
@@ -28,14 +28,14 @@ class CubbyholeEngine(Engine):
 
 
 async def read(engine: CubbyholeEngine, request: Request) -> Response | None:
-    """The caller's object."""
+    """Return the caller's object at the path."""
     path = _path(request)
     stored = engine.view.get(engine.place(request, path)) if path else None
     return None if stored is None else Response(data=_DECODER.decode(stored))
 
 
 async def write(engine: CubbyholeEngine, request: Request) -> None:
-    """Put an object in place of what is there."""
+    """Store an object, replacing any existing one."""
     path = _path(request)
     place = engine.place(request, path)
     if not path:
@@ -48,7 +48,7 @@ async def write(engine: CubbyholeEngine, request: Request) -> None:
 
 
 async def delete(engine: CubbyholeEngine, request: Request) -> None:
-    """Remove an object; nothing below its path goes."""
+    """Delete an object. Objects below its path are not deleted."""
     path = _path(request)
     place = engine.place(request, path)
     if path:
@@ -58,12 +58,12 @@ async def delete(engine: CubbyholeEngine, request: Request) -> None:
 
 
 async def list_names(engine: CubbyholeEngine, request: Request) -> Response | None:
-    """Names one level below a path."""
+    """List the names one level below a path."""
     return listing(engine.view.list_page(engine.place(request, _path(request)), *request.page))
 
 
 def exists(engine: CubbyholeEngine, request: Request) -> bool:
-    """Tells create from update; whose object it would be is only known once the request is authenticated."""
+    """Distinguish a create from an update. The object's owner is known only after the request is authenticated."""
     path, entry = _path(request), request.auth
     if not path or entry is None or entry.type != "service":
         return True
@@ -76,7 +76,7 @@ def _path(request: Request) -> str:
 
 _PLACE: Final[dict[str, Field]] = {"path": Place("Where the object lies in the token's storage.")}
 _ANY: Final[dict[str, Field]] = {name: AnyValue(field.description, query=True) for name, field in PAGE_FIELDS.items()}
-"""An object may have keys of any name and type, also of these, which the API describes for every operation."""
+"""The paging fields, accepting any type: the API declares them for every operation, and an object may use any key."""
 
 PATHS: Final = (
     Path(

@@ -1,4 +1,4 @@
-"""The RabbitMQ engine: users that end with their leases."""
+"""The RabbitMQ engine: dynamic users that are deleted when their leases expire."""
 
 from strongroom_node.engines.rabbitmq import config, credentials
 from strongroom_node.engines.rabbitmq.engine import CONNECTION, RabbitMQEngine

@@ -30,13 +30,13 @@ PERMISSIONS_LENGTH_MAX: Final = 256 << 10
 """Enough for 3,000 virtual hosts, each of which costs one request to RabbitMQ for every new user."""
 
 _MARKS: Final = str.maketrans(dict.fromkeys("\\^$|*+?()[]{}", "_"))
-"""Callers choose display names, and RabbitMQ puts users' names as they are into patterns that have `{username}`."""
+"""Regex characters to replace: callers choose display names, and RabbitMQ puts `{username}` in patterns unescaped."""
 
 T = TypeVar("T")
 
 
 def made_name(template: str, display_name: str, role: str, now: float) -> str:
-    """A name by a template, or by the usual one if it is "". Raises BadRequest."""
+    """Generate a username from a template, or from the default template if it is "". Raises BadRequest."""
     values = {"DisplayName": display_name.translate(_MARKS), "RoleName": role}
     try:
         name = UsernameTemplate(template or USERNAME_TEMPLATE, values).fill(values, now)
@@ -48,7 +48,7 @@ def made_name(template: str, display_name: str, role: str, now: float) -> str:
 
 
 async def _connect(engine: RabbitMQEngine, request: Request) -> Response | None:
-    """Log in, and keep the connection. Raises BadRequest, also if RabbitMQ does not let us in."""
+    """Validate and store the connection settings. Raises BadRequest, also if the login to RabbitMQ fails."""
     for name in ("connection_uri", "username", "password"):
         if not request.get(name):
             raise BadRequest(f"missing {name}")
@@ -70,7 +70,10 @@ async def _connect(engine: RabbitMQEngine, request: Request) -> Response | None:
 
 
 async def _log_in(connection: Connection) -> None:
-    """Raise SystemAway or SystemRefused unless its user may make others. A list of users could be of any length."""
+    """Raise SystemAway or SystemRefused unless the configured user may create users.
+
+    This calls `whoami`, because the list of users could be arbitrarily long.
+    """
     answer = await exchange(connection, "GET", "whoami")
     try:
         found = answer.json() if answer.status == 200 else None
@@ -78,12 +81,12 @@ async def _log_in(connection: Connection) -> None:
         found = None
     if not isinstance(found, dict) or "tags" not in found:
         raise SystemRefused("connection_uri is not that of the management API")
-    if "administrator" not in found["tags"]:  # a list, or a text with commas before version 3.9
+    if "administrator" not in found["tags"]:  # a list, or a comma-separated string before version 3.9
         raise SystemRefused(f"{connection.username} is no administrator")
 
 
 def _wanted_role(_before: Role | None, request: Request) -> Role:
-    """The role as given. Raises BadRequest."""
+    """Build a role from the request. Raises BadRequest."""
     tags = request.get("tags", "")
     if not tags and not request.get("vhosts"):
         raise BadRequest("both tags and vhosts not specified")
@@ -104,7 +107,7 @@ def _decoded(request: Request, name: str, kind: type[dict[str, T]]) -> dict[str,
 
 
 def _check_rights(name: str, found: dict[str, dict[str, str]], known: set[str]) -> None:
-    """Raise BadRequest for a right that RabbitMQ does not know: a slip of the pen would take a right away."""
+    """Raise BadRequest for an unknown permission name: a typo would silently drop a permission."""
     for place, rights in found.items():
         if unknown := rights.keys() - known:
             raise BadRequest(f"{name}: {place} has {min(unknown)[:64]!r}, which is none of {', '.join(sorted(known))}")

@@ -1,4 +1,4 @@
-"""Users of RabbitMQ that last as long as their lease."""
+"""Dynamic RabbitMQ users, which exist for the duration of their leases."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -14,14 +14,14 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
 WAIT_SECONDS: Final = 15.0
-"""After this time nothing comes of a question any more: we wait 10 seconds for its answer."""
+"""How long revocation waits for a creation request that may be in flight. The request timeout is 10 seconds."""
 
 AGAIN_SECONDS: Final = 600.0
-"""RabbitMQ cannot end a question by itself that a node sends late, so a removal runs once more after this time."""
+"""Delay before revocation runs a second time, because RabbitMQ cannot time out a request that a node sends late."""
 
 
 async def _make(engine: RabbitMQEngine, request: Request) -> Response | None:
-    """Make a user, and give it the rights of a role."""
+    """Create a user with the permissions of a role."""
     role, name = ROLES.find(engine, request), request.get("name")
     if role is None:
         raise BadRequest(f"unknown role: {name[:64]}")
@@ -40,9 +40,9 @@ async def _make(engine: RabbitMQEngine, request: Request) -> Response | None:
             await intent.check()
             await engine.ask("make", "PUT", *path, body=body)
     except Unavailable:
-        raise  # nobody knows whether that was done
+        raise  # the outcome is unknown
     except RequestError:
-        with suppress(RequestError):  # then it is removed later
+        with suppress(RequestError):  # on failure, the intent deletes the user later
             await _remove(engine, user)
             await intent.drop()
         raise
@@ -50,14 +50,14 @@ async def _make(engine: RabbitMQEngine, request: Request) -> Response | None:
 
 
 async def _require_free(engine: RabbitMQEngine, user: str) -> None:
-    """Raise BadRequest if there is such a user: to make it again would change its password, and its end remove it."""
+    """Raise BadRequest if the user exists. Creating it would change its password, and revocation would delete it."""
     with suppress(NoSuchThing):
         await engine.ask("make", "GET", "users", user)
         raise BadRequest(f"RabbitMQ has a user {user!r} already; username_template needs (uuid) or (random 20)")
 
 
 def questions_for(user: str, password: str, role: Role) -> Iterator[tuple[tuple[str, ...], dict[str, Any]]]:
-    """Paths and bodies that make a user, in their order."""
+    """Yield the path and body of each API request that creates a user, in order."""
     yield ("users", user), {"password": password, "tags": role.tags}
     for vhost, rights in role.vhosts.items():
         yield ("permissions", vhost, user), {"configure": "", "write": "", "read": "", **rights}
@@ -67,7 +67,7 @@ def questions_for(user: str, password: str, role: Role) -> Iterator[tuple[tuple[
 
 
 async def _remove(engine: RabbitMQEngine, user: str) -> None:
-    """Remove a user, if there is one; RabbitMQ closes its connections."""
+    """Delete a user if it exists. RabbitMQ closes its connections."""
     with suppress(NoSuchThing):
         await engine.ask("remove", "DELETE", "users", user)
 

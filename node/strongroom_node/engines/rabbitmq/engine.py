@@ -1,4 +1,4 @@
-"""One rabbitmq mount: what it keeps, and its questions to RabbitMQ's management API.
+"""A RabbitMQ mount: its stored records, and its client for RabbitMQ's management API.
 
 Source: https://www.rabbitmq.com/docs/management#http-api
 """
@@ -18,7 +18,7 @@ REASON_CHARACTERS_MAX: Final = 256
 
 
 class Connection(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Where RabbitMQ's management API is, and its administrator."""
+    """The URL of RabbitMQ's management API, and the administrator's credentials."""
 
     connection_uri: str
     username: str
@@ -27,19 +27,19 @@ class Connection(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     username_template: str = ""
 
     def __repr__(self) -> str:
-        """Without the password."""
+        """Omit the password."""
         return f"<Connection {self.username} at {self.connection_uri}>"
 
 
 class LeaseTimes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How long users last, in seconds; 0 for what the mount says."""
+    """The TTLs of generated users, in seconds; 0 means the mount's."""
 
     ttl: float = 0.0
     max_ttl: float = 0.0
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What users may do: patterns of names by right, by virtual host, and for topics also by exchange."""
+    """The tags and permissions of generated users: name patterns per virtual host, and for topics per exchange."""
 
     tags: str = ""
     vhosts: dict[str, dict[str, str]] = {}
@@ -56,19 +56,19 @@ class NoSuchThing(BadRequest):
 
 
 class RabbitMQEngine(Engine):
-    """A rabbitmq mount. Each question has a connection of its own."""
+    """A RabbitMQ mount. Each API request uses its own connection."""
 
     def connection(self) -> Connection:
-        """How RabbitMQ is asked. Raises BadRequest if nobody said."""
+        """Return the connection settings. Raise BadRequest if they are not configured."""
         found = CONNECTION.get(self.view)
         if found is None:
             raise BadRequest("config/connection is missing")
         return found
 
     async def ask(self, operation: str, method: str, *path: str, body: Any = None) -> None:
-        """One question about what the parts of a path name. `operation` is "make" or "remove".
+        """Send one API request to the given path segments. `operation` is "make" or "remove".
 
-        Raises NoSuchThing, BadRequest for what else the caller can mend, SystemRefused and SystemAway.
+        Raises NoSuchThing, BadRequest for other errors that the caller can fix, SystemRefused and SystemAway.
         """
         connection = self.connection()
         with self.system.connection().asking(operation):
@@ -80,7 +80,7 @@ class RabbitMQEngine(Engine):
 
 
 async def exchange(connection: Connection, method: str, *path: str, body: Any = None) -> web.WebAnswer:
-    """The answer to one question. Raises SystemAway, or SystemRefused for a wrong administrator."""
+    """Send one API request and return the response. Raises SystemAway, or SystemRefused for wrong settings."""
     url = "/".join((connection.connection_uri.rstrip("/"), "api", *(quote(part, safe="") for part in path)))
     login = encode_base64(f"{connection.username}:{connection.password}".encode())
     headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
@@ -93,17 +93,17 @@ async def exchange(connection: Connection, method: str, *path: str, body: Any = 
     if answer.status in {401, 403}:
         raise SystemRefused(f"RabbitMQ refuses {connection.username}: {_reason(answer) or f'status {answer.status}'}")
     if answer.status == 404 and not _reason(answer):
-        # A proxy before it, or another server there: not to be taken for "there is no such user".
+        # The 404 came from a proxy or another server, and must not be mistaken for "no such user".
         raise SystemRefused("connection_uri is not that of the management API")
     return answer
 
 
 def _reason(answer: web.WebAnswer) -> str:
-    """RabbitMQ's own sentence; "" if somebody else answers, who has none."""
+    """Return RabbitMQ's error message, or "" if the response has none, as when another server sent it."""
     try:
         found = answer.json()
     except web.WebFailed:
         found = None
     reason = found.get("reason") if isinstance(found, dict) else None
-    reason = reason[0] if isinstance(reason, list) and reason else reason  # the rest is Erlang's
+    reason = reason[0] if isinstance(reason, list) and reason else reason  # the rest is Erlang detail
     return str(reason or "")[:REASON_CHARACTERS_MAX]

@@ -1,4 +1,4 @@
-"""The SSH engine: certificates that servers and clients trust, and one-time passwords for hosts that ask us."""
+"""The SSH engine: signed user and host certificates, and one-time passwords (OTPs) that hosts verify here."""
 
 from strongroom_node.engines.ssh import authority, otp, roles, signing
 from strongroom_node.engines.ssh.engine import SSHEngine

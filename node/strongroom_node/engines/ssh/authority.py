@@ -1,4 +1,4 @@
-"""The mount's certificate authority: made or imported, shown to those who are to trust it, removed."""
+"""The mount's SSH CA: generate or import its key, publish the public key, and delete it."""
 
 from typing import Final, cast
 
@@ -22,13 +22,13 @@ _MISSING: Final = "keys haven't been configured yet: write to config/ca"
 
 
 class Stored(msgspec.Struct, frozen=True, kw_only=True):
-    """The record: the private key as PKCS#8, the public one as text: a line with its end if it was made here."""
+    """The stored CA: the private key in PKCS#8, and the OpenSSH public key, with a trailing newline if generated."""
 
     private: bytes
     public: str
 
     def __repr__(self) -> str:
-        """Without the private key."""
+        """Omit the private key."""
         return f"<Stored authority {self.public.strip()}>"
 
 
@@ -36,7 +36,7 @@ AUTHORITY: Final = Records("authority", Stored)
 
 
 class Authority:
-    """The authority, ready to sign; kept between requests."""
+    """The loaded CA key, cached between requests."""
 
     __slots__ = ("is_slow", "private", "public")
 
@@ -50,7 +50,7 @@ class Authority:
 
 
 def authority_of(engine: SSHEngine) -> Authority:
-    """The mount's authority. Raises BadRequest if there is none."""
+    """Return the mount's CA. Raise BadRequest if none is configured."""
     found = engine.view.get_checked(AUTHORITY.folder, Authority)
     if found is None:
         raise BadRequest(_MISSING)
@@ -58,7 +58,7 @@ def authority_of(engine: SSHEngine) -> Authority:
 
 
 async def configure(engine: SSHEngine, request: Request) -> Response | None:
-    """Make the authority's keys, or import them."""
+    """Generate or import the CA's key pair."""
     private_text, public_text = str(request.get("private_key", "")), str(request.get("public_key", ""))
     generated = bool(request.get("generate_signing_key", not (private_text or public_text)))
     if generated and (private_text or public_text):
@@ -87,7 +87,7 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
 
 
 def _imported(private_text: str, public_text: str) -> Private:
-    """The private key of a pair. Raises BadRequest."""
+    """Parse an imported key pair, check that its keys match, and return the private key. Raises BadRequest."""
     for name, text in (("public_key", public_text), ("private_key", private_text)):
         if not text:
             raise BadRequest(f"missing {name}")
@@ -98,12 +98,12 @@ def _imported(private_text: str, public_text: str) -> Private:
 
 
 async def read(engine: SSHEngine, _request: Request) -> Response | None:
-    """The public key."""
+    """Return the CA's public key."""
     return Response(data={"public_key": authority_of(engine).public})
 
 
 async def read_public(engine: SSHEngine, _request: Request) -> Response | None:
-    """The public key as a file for `TrustedUserCAKeys`; whoever is to trust it may ask without a token."""
+    """Return the CA's public key as a file for `TrustedUserCAKeys`. No token is required."""
     return Response(raw=Answer(200, authority_of(engine).public.strip().encode() + b"\n", "text/plain"))
 
 

@@ -13,23 +13,23 @@ from strongroom_node.engines.ssh.keypair import Private, Public, public_blob
 
 SIGNER_DEFAULT: Final = "rsa-sha2-256"
 _HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
-    "ssh-rsa": hashes.SHA1(),  # noqa: S303  -- for servers before OpenSSH 7.2; the role has to name it
+    "ssh-rsa": hashes.SHA1(),  # noqa: S303  -- for servers before OpenSSH 7.2; only if a role requests it
     "rsa-sha2-256": hashes.SHA256(),
     "rsa-sha2-512": hashes.SHA512(),
 }
 SIGNERS: Final = ("", "default", *_HASHES)
-"""What a role may want an RSA authority to sign with."""
+"""The signature algorithms that a role may select for an RSA CA."""
 
 _DRAFT_KEY: Final = ed25519.Ed25519PrivateKey.generate()
 _DRAFT_END_BYTES: Final = 4 + len(public_blob(_DRAFT_KEY.public_key())) + 4 + (4 + len("ssh-ed25519") + 4 + 64)
-"""The signing key and the signature, which end a certificate."""
+"""Size of the draft's last two fields: the signing key and the signature."""
 
 TYPES: Final = {"user": SSHCertificateType.USER, "host": SSHCertificateType.HOST}
 
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """What a certificate says. Times are Unix seconds."""
+    """The contents of a certificate. Times are Unix seconds."""
 
     type: str
     public: Public
@@ -43,7 +43,7 @@ class Contents:
 
 
 def sign(contents: Contents, authority: Private, signer: str) -> str:
-    """The certificate as a line of text. Takes 10 ms with an RSA-4096 authority."""
+    """Sign a certificate and return it as one line of text. Takes 10 ms with an RSA-4096 CA."""
     builder = (
         SSHCertificateBuilder()
         .type(TYPES[contents.type])
@@ -69,7 +69,7 @@ def sign(contents: Contents, authority: Private, signer: str) -> str:
 
 
 def _signed(draft: str, authority: rsa.RSAPrivateKey, signer: str) -> str:
-    """The draft signed by an RSA authority. The builder itself would do that with SHA-512 only."""
+    """Replace the draft's signature with that of an RSA CA. The library's builder supports only SHA-512."""
     kind, _, text = draft.partition(" ")
     body = b64decode(text)[:-_DRAFT_END_BYTES] + _string(public_blob(authority.public_key()))
     signature = authority.sign(body, padding.PKCS1v15(), _HASHES[signer])
@@ -77,5 +77,5 @@ def _signed(draft: str, authority: rsa.RSAPrivateKey, signer: str) -> str:
 
 
 def _string(value: bytes) -> bytes:
-    """RFC 4251, section 5: the length in four bytes, then the bytes."""
+    """Encode an SSH string: a four-byte length followed by the bytes (RFC 4251, section 5)."""
     return len(value).to_bytes(4, "big") + value

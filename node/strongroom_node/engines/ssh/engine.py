@@ -1,4 +1,4 @@
-"""One SSH mount, and its roles."""
+"""An SSH mount and its role records."""
 
 from typing import Final
 
@@ -13,7 +13,7 @@ from strongroom_storage.transaction import Transaction
 
 
 class SigningRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="key_type", tag="ca"):
-    """What may be signed. Fields are those of the API; durations are seconds, 0 meaning the mount's."""
+    """A role for signing keys. Fields match the API; durations are seconds, and a TTL of 0 means the mount's."""
 
     algorithm_signer: str = "default"
     allow_bare_domains: bool = False
@@ -41,7 +41,7 @@ class SigningRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
 
 
 class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="key_type", tag="otp"):
-    """For whom and for which hosts passwords are made."""
+    """A role for OTPs: the users and hosts for which they may be generated."""
 
     allowed_users: str = ""
     cidr_list: str = ""
@@ -55,7 +55,10 @@ Role = SigningRole | PasswordRole
 
 
 def _forget_hosts(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
-    """Take a name from the roles for every host when its role is made or goes: the next one of that name is another."""
+    """Remove a name from the zero-address list when an OTP role of that name is created or deleted.
+
+    A later role with the same name must not inherit access to every host.
+    """
     names = ZERO_ADDRESS.get(tx) or ()
     if name in names and isinstance(before, PasswordRole) != isinstance(after, PasswordRole):
         kept = tuple(other for other in names if other != name and isinstance(ROLES.get(tx, other), PasswordRole))
@@ -63,7 +66,7 @@ def _forget_hosts(tx: Transaction, name: str, before: Role | None, after: Role |
 
 
 def _check_names(tx: Transaction, _key: str, _before: object, names: tuple[str, ...] | None) -> None:
-    """Raise BadRequest for roles that give no passwords."""
+    """Raise BadRequest unless every name refers to an OTP role."""
     for name in names or ():
         if not isinstance(ROLES.get(tx, name), PasswordRole):
             raise BadRequest(f'Role "{name}" not found, or not of type otp')
@@ -71,36 +74,36 @@ def _check_names(tx: Transaction, _key: str, _before: object, names: tuple[str, 
 
 ROLES: Final[Records[Role]] = Records("role/", Role, field="role", key=str, on_change=_forget_hosts)
 ZERO_ADDRESS: Final[Records[tuple[str, ...]]] = Records("zero-address", tuple[str, ...], on_change=_check_names)
-"""Names of the roles that give passwords for every host."""
+"""Names of the roles that may generate OTPs for any host."""
 
 
 class SSHEngine(Engine):
     """An SSH mount."""
 
     def role(self, name: str) -> Role | None:
-        """A role by its name."""
+        """Return the role with this name, or None."""
         return ROLES.get(self.view, name)
 
     def fill(self, request: Request, text: str, refused: str = NAME_MARKS) -> str | None:
-        """A text with its templates filled in for the caller; None if that cannot be.
+        """Expand the identity templates in a string for the caller. Return None if that is not possible.
 
-        A name with a comma would be several, and `*` is everybody to whoever reads a certificate: whoever chooses a
-        metadata value could become root.
+        Values that contain a character of `refused` are rejected. A comma would create several principals, and `*`
+        matches every principal, so a caller who controls a metadata value could become root.
         """
         entity_id = "" if request.auth is None else request.auth.entity_id
         return self.system.fill_template(text, entity_id, refused)
 
 
 def role_type(role: Role) -> str:
-    """`ca` or `otp`."""
+    """Return the role's key type: `ca` or `otp`."""
     return str(role.__struct_config__.tag)
 
 
 def words(text: str) -> list[str]:
-    """The items of a list written with commas."""
+    """Split a comma-separated list, dropping whitespace and empty items."""
     return [word.strip() for word in text.split(",") if word.strip()]
 
 
 def unknown_role(name: str) -> BadRequest:
-    """What signing with a role that is not there is answered."""
+    """Build the error for signing with a role that does not exist."""
     return BadRequest(f"Unknown role: {name}")

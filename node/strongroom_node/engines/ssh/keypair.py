@@ -1,4 +1,4 @@
-"""SSH key pairs: their names, made and read."""
+"""SSH key pairs: algorithm names, generation and parsing."""
 
 from base64 import b64decode
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519Privat
 Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
 KEY_TEXT_BYTES_MAX: Final = 16 << 10
-"""Of a key as text; the private half of RSA-4096 has 3.3 KiB."""
+"""Maximum size of an encoded key. An RSA-4096 private key is 3.3 KiB."""
 
 RSA_BITS: Final = (2048, 3072, 4096)
 CURVES: Final[dict[int, ec.EllipticCurve]] = {256: ec.SECP256R1(), 384: ec.SECP384R1(), 521: ec.SECP521R1()}
@@ -37,20 +37,20 @@ _NAMES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """A kind of key pair: `rsa`, `ec` or `ed25519`, and its bits."""
+    """A key type (`rsa`, `ec` or `ed25519`) and its size in bits."""
 
     name: str
     bits: int
 
     def make(self) -> Private:
-        """A new private key."""
+        """Generate a private key."""
         if self.name == "rsa":
             return rsa.generate_private_key(65537, self.bits)
         return ec.generate_private_key(CURVES[self.bits]) if self.name == "ec" else ed25519.Ed25519PrivateKey.generate()
 
 
 def wanted(name: str, bits: int, rsa_bits: int) -> Wanted:
-    """The kind that a request names; `rsa_bits` is RSA's default. Raises BadRequest."""
+    """Validate a requested key type and size. `rsa_bits` is the default size for RSA. Raises BadRequest."""
     if name not in _NAMES:
         raise BadRequest(f"unknown ssh key pair algorithm: {name[:32]}")
     kind, named_bits = _NAMES[name]
@@ -64,7 +64,7 @@ def wanted(name: str, bits: int, rsa_bits: int) -> Wanted:
 
 
 def read_public(text: str) -> Public:
-    """A public key as OpenSSH writes it. Raises BadRequest for what is none, and for a certificate."""
+    """Parse a public key in OpenSSH format. Raise BadRequest for anything else, including a certificate."""
     kind = text.partition(" ")[0]
     try:
         if len(text) > KEY_TEXT_BYTES_MAX or kind not in _NAMES:
@@ -93,17 +93,17 @@ def read_private(text: str) -> Private:
 
 
 def public_text(key: Public) -> str:
-    """A public key as OpenSSH writes it, without a comment."""
+    """Encode a public key in OpenSSH format, without a comment."""
     return key.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH).decode()
 
 
 def public_blob(key: Public) -> bytes:
-    """What fingerprints are made of."""
+    """Return the public key in SSH wire format, from which fingerprints are computed."""
     return b64decode(public_text(key).partition(" ")[2])
 
 
 def private_text(key: Private) -> str:
-    """A private key in the PEM that every OpenSSH reads."""
+    """Encode a private key in a PEM format that every OpenSSH version can read."""
     form = serialization.PrivateFormat
     return key.private_bytes(
         serialization.Encoding.PEM,
@@ -115,7 +115,7 @@ def private_text(key: Private) -> str:
 def check_lengths(key: Public, allowed: Mapping[str, tuple[int, ...]]) -> None:
     """Raise BadRequest unless a role allows keys of this type and size.
 
-    Any number goes with the name of a curve and with Ed25519, which have one size. Ed25519 counts as having 0 bits.
+    A named curve and Ed25519 have a fixed size, so any configured number matches. Ed25519 counts as 0 bits.
     """
     kind, bits = "ed25519", 0
     if not isinstance(key, ed25519.Ed25519PublicKey):

@@ -1,4 +1,4 @@
-"""One-time passwords: given for one user of one host, and checked by the helper that runs there."""
+"""One-time passwords (OTPs): generated for one user on one host, and verified by the helper on that host."""
 
 import asyncio
 import hashlib
@@ -21,20 +21,20 @@ from strongroom_storage.crypto.entropy import timed_uuid
 from strongroom_storage.transaction import Transaction
 
 PASSWORDS: Final = "otp/"
-"""Below the time of a password and its SHA-256, as paths are readable in storage.
+"""Prefix of OTP records, keyed by the OTP's timestamp and SHA-256 hash, because storage paths are not encrypted.
 
-So passwords that end together stand together. They have 74 random bits, and need no salt. Those of earlier versions are
-wholly random, and are found by their SHA-256 alone; a node of such a version does not find ours.
+OTPs that expire together are therefore adjacent. They have 74 random bits and need no salt. OTPs of earlier releases
+are fully random and keyed by their hash alone; a node of such a release cannot find the current ones.
 """
 _TIMED: Final = re.compile("([0-9a-f]{8})-([0-9a-f]{4})-7")
 _CHARACTERS_MAX: Final = 64
-"""Of a password that anybody may have looked up. Ours are UUIDs, of 36."""
+"""Maximum length of an OTP that an unauthenticated client may submit. Generated OTPs are UUIDs of 36 characters."""
 _ECHO: Final = ("verify-echo-request", "verify-echo-response")
-"""With these the helper tries whether it reaches us."""
+"""The request and response with which the helper tests its connection to the server."""
 
 
 class Password(msgspec.Struct, frozen=True, kw_only=True):
-    """For what a password is good."""
+    """The user, host and role for which an OTP is valid."""
 
     username: str
     ip: str
@@ -46,7 +46,7 @@ _decode: Final = msgspec.msgpack.Decoder(Password).decode
 
 
 def _address(request: Request) -> str:
-    """The host's address in its usual spelling. Raises BadRequest."""
+    """Return the request's IP address in canonical form. Raises BadRequest."""
     text = str(request.get("ip", ""))
     if not text:
         raise BadRequest("Missing ip")
@@ -61,14 +61,14 @@ def _zero_address_roles(engine: SSHEngine) -> tuple[str, ...]:
 
 
 def _reaches(role: PasswordRole, address: str, is_zero_address: bool) -> bool:
-    """True if the role gives passwords for this host. What is excluded stays so whatever else holds."""
+    """Return whether the role may generate OTPs for this host. Exclusions always take precedence."""
     blocks, excluded = words(role.cidr_list), words(role.exclude_cidr_list)
     is_inside = is_zero_address or (bool(blocks) and address_in(address, blocks))
     return is_inside and not (excluded and address_in(address, excluded))
 
 
 async def make(engine: SSHEngine, request: Request) -> Response | None:
-    """A password for a user of a host."""
+    """Generate an OTP for a user on a host."""
     name = request.fields["role"]
     role = engine.role(name)
     if role is None:
@@ -93,7 +93,7 @@ async def make(engine: SSHEngine, request: Request) -> Response | None:
 
 
 def _record(password: str) -> str:
-    """Where a password is stored."""
+    """Return the storage path of an OTP."""
     timed, digest = _TIMED.match(password), hashlib.sha256(password.encode(errors="replace")).hexdigest()
     return PASSWORDS + "".join(timed.groups() if timed else ()) + digest
 
@@ -106,7 +106,7 @@ SECRET: Final = SecretType("otp", drop=_drop)
 
 
 async def verify(engine: SSHEngine, request: Request) -> Response | None:
-    """What a password is good for. It is good once."""
+    """Verify and consume an OTP, and return the user, host and role for which it was valid."""
     password = str(request.get("otp", ""))
     if password == _ECHO[0]:
         return Response(data={"message": _ECHO[1]})
@@ -123,7 +123,7 @@ async def verify(engine: SSHEngine, request: Request) -> Response | None:
 
 
 async def lookup(engine: SSHEngine, request: Request) -> Response | None:
-    """Names of the roles that give passwords for a host."""
+    """List the roles that may generate OTPs for a host."""
     address, anywhere = _address(request), _zero_address_roles(engine)
     found = []
     for name in ROLES.names(engine.view):
@@ -131,12 +131,12 @@ async def lookup(engine: SSHEngine, request: Request) -> Response | None:
         if isinstance(role, PasswordRole):
             if _reaches(role, address, name in anywhere):
                 found.append(name)
-            await asyncio.sleep(0)  # reading the blocks of one role takes up to 3 ms
+            await asyncio.sleep(0)  # parsing one role's CIDR blocks takes up to 3 ms
     return Response(data={"roles": found or None})
 
 
 def _wanted_names(_before: tuple[str, ...] | None, request: Request) -> tuple[str, ...]:
-    """The roles that give passwords for every host. Raises BadRequest if there is none."""
+    """Parse the names of the zero-address roles. Raise BadRequest if there are none."""
     names = tuple(dict.fromkeys(request.get("roles", [])))
     if not names:
         raise BadRequest("Missing roles")

@@ -1,4 +1,4 @@
-"""Roles: what may be signed, and for whom passwords are made."""
+"""Roles, which define the certificates that may be signed and the OTPs that may be generated."""
 
 from typing import Any, Final
 
@@ -17,7 +17,7 @@ _INT: Final = Int()
 
 
 def _wanted(_before: Role | None, request: Request) -> Role:
-    """The role that takes the place of the one before. Raises BadRequest."""
+    """Build a role from the request; it fully replaces any existing one. Raises BadRequest."""
     kind = request.get("key_type", "")
     if not kind:
         raise BadRequest("missing key type")
@@ -29,7 +29,7 @@ def _wanted(_before: Role | None, request: Request) -> Role:
 
 
 def _given(request: Request, kind: type[Role]) -> dict[str, Any]:
-    """The request's fields that a type of role has."""
+    """Return the request's fields that apply to a role type."""
     return {name: request.get(name) for name in kind.__struct_fields__ if request.get(name) is not None}
 
 
@@ -76,15 +76,14 @@ def _password_role(request: Request) -> PasswordRole:
 
 
 def _describe(role: Role) -> dict[str, Any]:
-    """A role's settings."""
     data = {"key_type": role_type(role), **msgspec.structs.asdict(role)}
     if isinstance(role, PasswordRole) and not role.allowed_users_template:
-        del data["allowed_users_template"]  # Vault knows it for certificates only
+        del data["allowed_users_template"]  # Vault has this field for CA roles only
     return data
 
 
 async def list_names(engine: SSHEngine, request: Request) -> Response | None:
-    """Names of roles, with their types."""
+    """List the roles with their key types."""
     names = ROLES.names(engine.view, *request.page)
     found = ((name, engine.role(name)) for name in names)
     return listing(names, {name: {"key_type": role_type(role)} for name, role in found if role is not None})

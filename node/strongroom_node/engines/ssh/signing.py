@@ -1,4 +1,4 @@
-"""Certificates for keys of the caller's, or for new ones."""
+"""SSH certificates for the caller's public key or for a generated key pair."""
 
 import hashlib
 import re
@@ -19,10 +19,10 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_bytes
 
 PRINCIPALS_MAX: Final = 256
-"""What OpenSSH reads of a certificate (SSHKEY_CERT_MAX_PRINCIPALS)."""
+"""OpenSSH's limit on principals per certificate (SSHKEY_CERT_MAX_PRINCIPALS)."""
 
 TEXT_BYTES_MAX: Final = 16 << 10
-"""Of all texts in a certificate together; servers refuse long ones."""
+"""Maximum size of all strings in a certificate together. Servers reject large certificates."""
 _TOO_LONG: Final = f"key_id, principals and options have more than {TEXT_BYTES_MAX} bytes together"
 
 _DOT: Final = re.compile(r"\.")
@@ -30,7 +30,7 @@ _PLACEHOLDER: Final = re.compile(r"\{\{\s*(\w+)\s*\}\}")
 
 
 async def sign_key(engine: SSHEngine, request: Request) -> Response | None:
-    """A certificate for a public key."""
+    """Sign the caller's public key."""
     role = _role(engine, request)
     if not (text := request.get("public_key", "")):
         raise BadRequest("missing public_key")
@@ -40,7 +40,7 @@ async def sign_key(engine: SSHEngine, request: Request) -> Response | None:
 
 
 async def issue(engine: SSHEngine, request: Request) -> Response | None:
-    """A new key pair with its certificate; the private key is kept nowhere."""
+    """Generate a key pair and sign it. The private key is returned but not stored."""
     role = _role(engine, request)
     wanted = keypair.wanted(request.get("key_type"), request.get("key_bits"), rsa_bits=2048)
     private = await engine.system.run_long(wanted.make)
@@ -90,7 +90,7 @@ async def _signed(engine: SSHEngine, request: Request, role: SigningRole, public
 
 
 def _check_asked(request: Request) -> None:
-    """Refuse what cannot fit before each name is compared with each that the role allows."""
+    """Reject an oversized request before each of its names is compared with each name that the role allows."""
     options = (*request.get("critical_options", {}).items(), *request.get("extensions", {}).items())
     texts = (request.get("valid_principals", ""), *(text for option in options for text in option))
     if sum(map(len, texts)) > TEXT_BYTES_MAX:
@@ -114,7 +114,7 @@ def _type(request: Request, role: SigningRole) -> str:
 
 
 def _key_id(request: Request, role: SigningRole, public: Public) -> str:
-    """What servers write into their logs when the certificate is used."""
+    """Return the key ID, which servers log when the certificate is used."""
     if asked := request.get("key_id", ""):
         if not role.allow_user_key_ids:
             raise BadRequest("setting key_id is not allowed by role")
@@ -137,11 +137,11 @@ def _seconds(engine: SSHEngine, request: Request, role: SigningRole) -> int:
     return asked or min(int(role.ttl or engine.system.default_lease_ttl()), longest)
 
 
-# --- who and what
+# --- principals, critical options and extensions
 
 
 def _principals(engine: SSHEngine, request: Request, role: SigningRole) -> list[str]:
-    """The names that the certificate is good for. Raises BadRequest for one that the role does not allow."""
+    """Return the certificate's principals. Raise BadRequest if the role does not allow one of them."""
     is_host = request.get("cert_type") == "host"
     allowed, is_templated = (
         (role.allowed_domains, role.allowed_domains_template)
@@ -175,7 +175,7 @@ def _principals(engine: SSHEngine, request: Request, role: SigningRole) -> list[
 
 
 def _is_host_of(name: str, domains: frozenset[str], longest: int, role: SigningRole) -> bool:
-    """True if the role allows the host. `longest` is the length of its longest domain: no longer ends are tried."""
+    """Return whether the role allows the host. Suffixes longer than `longest`, its longest domain, are skipped."""
     if role.allow_bare_domains and name in domains:
         return True
     dots = _DOT.finditer(name, max(0, len(name) - longest - 1))

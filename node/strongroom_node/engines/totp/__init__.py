@@ -1,4 +1,4 @@
-"""The TOTP engine: one-time passwords for accounts elsewhere, and for users of one's own."""
+"""The TOTP engine: generates codes for external accounts, and validates the codes of an application's users."""
 
 from strongroom_node.engines.totp import codes, keys
 from strongroom_node.engines.totp.engine import TOTPEngine

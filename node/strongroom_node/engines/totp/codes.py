@@ -1,4 +1,4 @@
-"""Codes: shown, and checked."""
+"""Generation and validation of TOTP codes."""
 
 import msgspec
 
@@ -12,7 +12,7 @@ from strongroom_node.sdk.response import Response
 
 
 async def read(engine: TOTPEngine, request: Request) -> Response | None:
-    """The code of now, and when it ends."""
+    """Return the current code and its expiry."""
     totp = _present(engine.key(request.fields["name"]), request).totp
     now = engine.system.now()
     counter = totp.counter(now)
@@ -27,7 +27,7 @@ async def read(engine: TOTPEngine, request: Request) -> Response | None:
 
 
 async def check(engine: TOTPEngine, request: Request) -> Response | None:
-    """Whether a code is right. One that was accepted is refused from then on."""
+    """Validate a code. An accepted code cannot be used again."""
     name, code = request.fields["name"], str(request.get("code", "")).strip()
     if not code:
         raise BadRequest("the code value is required")

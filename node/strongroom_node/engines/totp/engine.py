@@ -1,4 +1,4 @@
-"""One TOTP mount, and what it keeps of a key."""
+"""A TOTP mount and its key records."""
 
 from typing import Final
 
@@ -10,7 +10,7 @@ from strongroom_node.sdk.totp import TOTP
 
 
 class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A key's record. `used` has the periods whose codes were accepted, as long as they could be accepted again."""
+    """A stored key. `used` holds the time steps of accepted codes for as long as they could be replayed."""
 
     totp: TOTP
     issuer: str = ""
@@ -25,5 +25,5 @@ class TOTPEngine(Engine):
     """A TOTP mount."""
 
     def key(self, name: str) -> Key | None:
-        """A key's record."""
+        """Return a key's record, or None if the key does not exist."""
         return KEYS.get(self.view, name)

@@ -1,4 +1,4 @@
-"""Keys: made here or brought along, read, listed and deleted."""
+"""Key management: generate, import, read, list and delete."""
 
 import hmac
 import re
@@ -19,13 +19,13 @@ from strongroom_node.sdk.totp import ALGORITHMS, SECRET_BYTES_MAX, TOTP
 from strongroom_storage.crypto.entropy import random_bytes
 
 LABEL_CHARACTERS_MAX: Final = 256
-"""Of an issuer and of an account name."""
+"""Maximum length of an issuer and of an account name."""
 
 _NUMBER: Final = re.compile(r"[0-9]{1,9}")
 
 
 async def write(engine: TOTPEngine, request: Request) -> Response | None:
-    """Make a key, or take over one that was made elsewhere."""
+    """Generate or import a key."""
     generated = bool(request.get("generate", False))
     key = _generated(request) if generated else _imported(request)
     if max(len(key.issuer), len(key.account)) > LABEL_CHARACTERS_MAX:
@@ -42,12 +42,12 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
 
 
 def _makes_same_codes(old: TOTP, new: TOTP) -> bool:
-    """True if codes that were used before must stay so after a key is written again."""
+    """Return whether a rewritten key produces the same codes, so that used codes must stay marked as used."""
     return old.period == new.period and hmac.compare_digest(old.secret, new.secret)
 
 
 def _generated(request: Request) -> Key:
-    """A key with a new secret. Raises BadRequest."""
+    """Build a key with a new random secret. Raises BadRequest."""
     for name in ("key", "url"):
         if request.get(name, ""):
             raise BadRequest(f"a {name} should not be passed if generate is true")
@@ -66,7 +66,7 @@ def _generated(request: Request) -> Key:
 
 
 async def _shown(engine: TOTPEngine, key: Key, request: Request) -> Response:
-    """The URL of a new key, and the same as a picture; the secret is never shown again."""
+    """Return a new key's otpauth URL and its QR code. The secret is never returned again."""
     url, pixels = key.totp.url(key.issuer, key.account), request.get("qr_size")
     if not pixels:
         return Response(data={"url": url})
@@ -78,7 +78,7 @@ async def _shown(engine: TOTPEngine, key: Key, request: Request) -> Response:
 
 
 def _imported(request: Request) -> Key:
-    """A key that was made elsewhere. What its URL says holds before other fields. Raises BadRequest."""
+    """Build a key from an imported secret or URL. The URL takes precedence over other fields. Raises BadRequest."""
     issuer, account = request.get("issuer", ""), request.get("account_name", "")
     if not (url := request.get("url", "")):
         return Key(totp=_totp(request, _secret(request.get("key", ""))), issuer=issuer, account=account)
@@ -104,7 +104,7 @@ def _imported(request: Request) -> Key:
 def _secret(text: str) -> bytes:
     if not text:
         raise BadRequest("the key value is required")
-    if len(text) > 2 * SECRET_BYTES_MAX:  # eight characters are five bytes
+    if len(text) > 2 * SECRET_BYTES_MAX:  # base32 encodes five bytes as eight characters
         raise BadRequest(f"the secret must have between 1 and {SECRET_BYTES_MAX} bytes")
     try:
         return b32decode(text + "=" * (-len(text) % 8), casefold=True)
@@ -124,7 +124,7 @@ def _number(asked: dict[str, str], name: str) -> int | None:
 def _totp(
     request: Request, secret: bytes, period: int | None = None, digits: int | None = None, algorithm: str = ""
 ) -> TOTP:
-    """The settings of a request, but for those that its URL had. Raises BadRequest."""
+    """Build the TOTP settings from the request. Arguments parsed from a URL take precedence. Raises BadRequest."""
     return TOTP(
         secret=secret,
         period=int(request.get("period")) if period is None else period,
@@ -135,7 +135,7 @@ def _totp(
 
 
 def _describe(key: Key) -> dict[str, Any]:
-    """A key's settings; never its secret."""
+    """Return a key's settings, without its secret."""
     return {
         "issuer": key.issuer,
         "account_name": key.account,
