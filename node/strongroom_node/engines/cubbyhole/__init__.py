@@ -29,14 +29,14 @@ class CubbyholeEngine(Engine):
 
 async def read(engine: CubbyholeEngine, request: Request) -> Response | None:
     """Return the caller's object at the path."""
-    path = _path(request)
+    path = _get_path(request)
     stored = engine.view.get(engine.place(request, path)) if path else None
     return None if stored is None else Response(data=_DECODER.decode(stored))
 
 
 async def write(engine: CubbyholeEngine, request: Request) -> None:
     """Store an object, replacing any existing one."""
-    path = _path(request)
+    path = _get_path(request)
     place = engine.place(request, path)
     if not path:
         raise BadRequest("missing path")
@@ -49,7 +49,7 @@ async def write(engine: CubbyholeEngine, request: Request) -> None:
 
 async def delete(engine: CubbyholeEngine, request: Request) -> None:
     """Delete an object. Objects below its path are not deleted."""
-    path = _path(request)
+    path = _get_path(request)
     place = engine.place(request, path)
     if path:
         with engine.view.transaction() as tx:
@@ -59,18 +59,18 @@ async def delete(engine: CubbyholeEngine, request: Request) -> None:
 
 async def list_names(engine: CubbyholeEngine, request: Request) -> Response | None:
     """List the names one level below a path."""
-    return listing(engine.view.list_page(engine.place(request, _path(request)), *request.page))
+    return listing(engine.view.list_page(engine.place(request, _get_path(request)), *request.page))
 
 
 def exists(engine: CubbyholeEngine, request: Request) -> bool:
     """Distinguish a create from an update. The object's owner is known only after the request is authenticated."""
-    path, entry = _path(request), request.auth
+    path, entry = _get_path(request), request.auth
     if not path or entry is None or entry.type != "service":
         return True
     return engine.view.index_of(engine.place(request, path)) > 0
 
 
-def _path(request: Request) -> str:
+def _get_path(request: Request) -> str:
     return str(request.fields.get("path") or "")
 
 

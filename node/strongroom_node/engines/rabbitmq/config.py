@@ -47,7 +47,7 @@ def made_name(template: str, display_name: str, role: str, now: float) -> str:
     return name
 
 
-async def _connect(engine: RabbitMQEngine, request: Request) -> Response | None:
+async def _write_connection(engine: RabbitMQEngine, request: Request) -> Response | None:
     """Validate and store the connection settings. Raises BadRequest, also if the login to RabbitMQ fails."""
     for name in ("connection_uri", "username", "password"):
         if not request.get(name):
@@ -61,7 +61,7 @@ async def _connect(engine: RabbitMQEngine, request: Request) -> Response | None:
         raise BadRequest("username_template makes the same name each time; it needs (uuid) or (random 20)")
     if request.get("verify_connection"):
         try:
-            await _log_in(connection)
+            await _verify_connection(connection)
         except (SystemAway, SystemRefused) as error:
             raise BadRequest(f"failed to validate the connection: {error.messages[0]}") from None
     await CONNECTION.change(engine, request, lambda _before, _request: connection)
@@ -69,7 +69,7 @@ async def _connect(engine: RabbitMQEngine, request: Request) -> Response | None:
     return None
 
 
-async def _log_in(connection: Connection) -> None:
+async def _verify_connection(connection: Connection) -> None:
     """Raise SystemAway or SystemRefused unless the configured user may create users.
 
     This calls `whoami`, because the list of users could be arbitrarily long.
@@ -85,20 +85,20 @@ async def _log_in(connection: Connection) -> None:
         raise SystemRefused(f"{connection.username} is no administrator")
 
 
-def _wanted_role(_before: Role | None, request: Request) -> Role:
+def _build_role(_before: Role | None, request: Request) -> Role:
     """Build a role from the request. Raises BadRequest."""
     tags = request.get("tags", "")
     if not tags and not request.get("vhosts"):
         raise BadRequest("both tags and vhosts not specified")
-    vhosts = _decoded(request, "vhosts", dict[str, dict[str, str]])
-    topics = _decoded(request, "vhost_topics", dict[str, dict[str, dict[str, str]]])
-    _check_rights("vhosts", vhosts, {"configure", "write", "read"})
+    vhosts = _decode_json_field(request, "vhosts", dict[str, dict[str, str]])
+    topics = _decode_json_field(request, "vhost_topics", dict[str, dict[str, dict[str, str]]])
+    _check_permissions("vhosts", vhosts, {"configure", "write", "read"})
     for exchanges in topics.values():
-        _check_rights("vhost_topics", exchanges, {"write", "read"})
+        _check_permissions("vhost_topics", exchanges, {"write", "read"})
     return Role(tags=tags, vhosts=vhosts, vhost_topics=topics)
 
 
-def _decoded(request: Request, name: str, kind: type[dict[str, T]]) -> dict[str, T]:
+def _decode_json_field(request: Request, name: str, kind: type[dict[str, T]]) -> dict[str, T]:
     text = request.get(name, "")
     try:
         return msgspec.json.decode(text, type=kind) if text else {}
@@ -106,7 +106,7 @@ def _decoded(request: Request, name: str, kind: type[dict[str, T]]) -> dict[str,
         raise BadRequest(f"failed to unmarshal {name}: {error}") from None
 
 
-def _check_rights(name: str, found: dict[str, dict[str, str]], known: set[str]) -> None:
+def _check_permissions(name: str, found: dict[str, dict[str, str]], known: set[str]) -> None:
     """Raise BadRequest for an unknown permission name: a typo would silently drop a permission."""
     for place, rights in found.items():
         if unknown := rights.keys() - known:
@@ -128,7 +128,7 @@ PATHS = (
             "password_policy": Text("Password policy for new users."),
             "username_template": Text("Template of their names."),
         },
-        update=_connect,
+        update=_write_connection,
         help="Say where RabbitMQ is.",
     ),
     *LEASE.paths(
@@ -152,7 +152,7 @@ PATHS = (
                 max_length=PERMISSIONS_LENGTH_MAX,
             ),
         },
-        decide=_wanted_role,
+        decide=_build_role,
         describe=_describe_role,
         help="Manage roles.",
         list_help="List roles.",

@@ -20,7 +20,7 @@ AGAIN_SECONDS: Final = 600.0
 """Delay before revocation runs a second time, because RabbitMQ cannot time out a request that a node sends late."""
 
 
-async def _make(engine: RabbitMQEngine, request: Request) -> Response | None:
+async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | None:
     """Create a user with the permissions of a role."""
     role, name = ROLES.find(engine, request), request.get("name")
     if role is None:
@@ -33,7 +33,7 @@ async def _make(engine: RabbitMQEngine, request: Request) -> Response | None:
     times = LEASE.get(engine.view) or LeaseTimes()
     secret = Secret(USER.name, ttl=times.ttl, max_ttl=times.max_ttl, internal={"username": user})
     intent = engine.system.intend(request, secret, wait_seconds=WAIT_SECONDS, again_seconds=AGAIN_SECONDS)
-    await _require_free(engine, user)
+    await _require_unused_name(engine, user)
     await intent.begin()
     try:
         for path, body in questions_for(user, password, role):
@@ -43,13 +43,13 @@ async def _make(engine: RabbitMQEngine, request: Request) -> Response | None:
         raise  # the outcome is unknown
     except RequestError:
         with suppress(RequestError):  # on failure, the intent deletes the user later
-            await _remove(engine, user)
+            await _delete_user(engine, user)
             await intent.drop()
         raise
     return await intent.settle({"username": user, "password": password})
 
 
-async def _require_free(engine: RabbitMQEngine, user: str) -> None:
+async def _require_unused_name(engine: RabbitMQEngine, user: str) -> None:
     """Raise BadRequest if the user exists. Creating it would change its password, and revocation would delete it."""
     with suppress(NoSuchThing):
         await engine.ask("make", "GET", "users", user)
@@ -66,26 +66,30 @@ def questions_for(user: str, password: str, role: Role) -> Iterator[tuple[tuple[
             yield ("topic-permissions", vhost, user), {"exchange": exchange, "write": "", "read": "", **rights}
 
 
-async def _remove(engine: RabbitMQEngine, user: str) -> None:
+async def _delete_user(engine: RabbitMQEngine, user: str) -> None:
     """Delete a user if it exists. RabbitMQ closes its connections."""
     with suppress(NoSuchThing):
         await engine.ask("remove", "DELETE", "users", user)
 
 
-async def _revoke(engine: RabbitMQEngine, request: Request) -> Response | None:
-    await _remove(engine, request.secret_data["username"])
+async def _revoke_lease(engine: RabbitMQEngine, request: Request) -> Response | None:
+    await _delete_user(engine, request.secret_data["username"])
     return None
 
 
-async def _renew(engine: RabbitMQEngine, _request: Request) -> Response:
+async def _renew_lease(engine: RabbitMQEngine, _request: Request) -> Response:
     times = LEASE.get(engine.view) or LeaseTimes()
     return Response(secret=Secret(USER.name, ttl=times.ttl, max_ttl=times.max_ttl))
 
 
-USER: Final = SecretType("creds", _revoke, renew=_renew)
+USER: Final = SecretType("creds", _revoke_lease, renew=_renew_lease)
 
 PATHS = (
     Path(
-        "creds/{name}", fields={"name": Text("Name of the role.")}, read=_make, where=Where.ACTIVE, help="Make a user."
+        "creds/{name}",
+        fields={"name": Text("Name of the role.")},
+        read=_create_user,
+        where=Where.ACTIVE,
+        help="Make a user.",
     ),
 )

@@ -76,7 +76,9 @@ class RabbitMQEngine(Engine):
         if answer.status == 404:
             raise NoSuchThing(f"RabbitMQ does not find {' '.join(path)}")
         if answer.status >= 300:
-            raise BadRequest(f"RabbitMQ refuses {' '.join(path)}: {_reason(answer) or f'status {answer.status}'}")
+            raise BadRequest(
+                f"RabbitMQ refuses {' '.join(path)}: {_extract_reason(answer) or f'status {answer.status}'}"
+            )
 
 
 async def exchange(connection: Connection, method: str, *path: str, body: Any = None) -> web.WebAnswer:
@@ -91,14 +93,16 @@ async def exchange(connection: Connection, method: str, *path: str, body: Any = 
     if answer.status >= 500:
         raise SystemAway(f"status {answer.status}")
     if answer.status in {401, 403}:
-        raise SystemRefused(f"RabbitMQ refuses {connection.username}: {_reason(answer) or f'status {answer.status}'}")
-    if answer.status == 404 and not _reason(answer):
+        raise SystemRefused(
+            f"RabbitMQ refuses {connection.username}: {_extract_reason(answer) or f'status {answer.status}'}"
+        )
+    if answer.status == 404 and not _extract_reason(answer):
         # The 404 came from a proxy or another server, and must not be mistaken for "no such user".
         raise SystemRefused("connection_uri is not that of the management API")
     return answer
 
 
-def _reason(answer: web.WebAnswer) -> str:
+def _extract_reason(answer: web.WebAnswer) -> str:
     """Return RabbitMQ's error message, or "" if the response has none, as when another server sent it."""
     try:
         found = answer.json()

@@ -69,7 +69,7 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
         wanted = keypair.wanted(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
         private = await engine.system.run_long(wanted.make)
     else:
-        private = await engine.system.run_blocking(_imported, private_text, public_text)
+        private = await engine.system.run_blocking(_import_key_pair, private_text, public_text)
     stored = Stored(
         private=private.private_bytes(
             serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -86,7 +86,7 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
     return Response(data={"public_key": stored.public}) if generated else None
 
 
-def _imported(private_text: str, public_text: str) -> Private:
+def _import_key_pair(private_text: str, public_text: str) -> Private:
     """Parse an imported key pair, check that its keys match, and return the private key. Raises BadRequest."""
     for name, text in (("public_key", public_text), ("private_key", private_text)):
         if not text:

@@ -64,18 +64,18 @@ def sign(contents: Contents, authority: Private, signer: str) -> str:
     if isinstance(authority, rsa.RSAPrivateKey):
         signer = signer if signer in _HASHES else SIGNER_DEFAULT
         draft = builder.sign(_DRAFT_KEY).public_bytes().decode()
-        return _signed(draft, authority, signer) + "\n"
+        return _sign_with_rsa(draft, authority, signer) + "\n"
     return builder.sign(authority).public_bytes().decode() + "\n"
 
 
-def _signed(draft: str, authority: rsa.RSAPrivateKey, signer: str) -> str:
+def _sign_with_rsa(draft: str, authority: rsa.RSAPrivateKey, signer: str) -> str:
     """Replace the draft's signature with that of an RSA CA. The library's builder supports only SHA-512."""
     kind, _, text = draft.partition(" ")
-    body = b64decode(text)[:-_DRAFT_END_BYTES] + _string(public_blob(authority.public_key()))
+    body = b64decode(text)[:-_DRAFT_END_BYTES] + _pack_string(public_blob(authority.public_key()))
     signature = authority.sign(body, padding.PKCS1v15(), _HASHES[signer])
-    return f"{kind} {b64encode(body + _string(_string(signer.encode()) + _string(signature))).decode()}"
+    return f"{kind} {b64encode(body + _pack_string(_pack_string(signer.encode()) + _pack_string(signature))).decode()}"
 
 
-def _string(value: bytes) -> bytes:
+def _pack_string(value: bytes) -> bytes:
     """Encode an SSH string: a four-byte length followed by the bytes (RFC 4251, section 5)."""
     return len(value).to_bytes(4, "big") + value

@@ -54,7 +54,7 @@ class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 Role = SigningRole | PasswordRole
 
 
-def _forget_hosts(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
+def _sync_zero_address_roles(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
     """Remove a name from the zero-address list when an OTP role of that name is created or deleted.
 
     A later role with the same name must not inherit access to every host.
@@ -65,15 +65,15 @@ def _forget_hosts(tx: Transaction, name: str, before: Role | None, after: Role |
         ZERO_ADDRESS.put(tx, "", names, kept or None)
 
 
-def _check_names(tx: Transaction, _key: str, _before: object, names: tuple[str, ...] | None) -> None:
+def _check_otp_roles(tx: Transaction, _key: str, _before: object, names: tuple[str, ...] | None) -> None:
     """Raise BadRequest unless every name refers to an OTP role."""
     for name in names or ():
         if not isinstance(ROLES.get(tx, name), PasswordRole):
             raise BadRequest(f'Role "{name}" not found, or not of type otp')
 
 
-ROLES: Final[Records[Role]] = Records("role/", Role, field="role", key=str, on_change=_forget_hosts)
-ZERO_ADDRESS: Final[Records[tuple[str, ...]]] = Records("zero-address", tuple[str, ...], on_change=_check_names)
+ROLES: Final[Records[Role]] = Records("role/", Role, field="role", key=str, on_change=_sync_zero_address_roles)
+ZERO_ADDRESS: Final[Records[tuple[str, ...]]] = Records("zero-address", tuple[str, ...], on_change=_check_otp_roles)
 """Names of the roles that may generate OTPs for any host."""
 
 

@@ -45,7 +45,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Password).decode
 
 
-def _address(request: Request) -> str:
+def _parse_address(request: Request) -> str:
     """Return the request's IP address in canonical form. Raises BadRequest."""
     text = str(request.get("ip", ""))
     if not text:
@@ -56,11 +56,11 @@ def _address(request: Request) -> str:
         raise BadRequest(f'Invalid IP "{text[:64]}"') from None
 
 
-def _zero_address_roles(engine: SSHEngine) -> tuple[str, ...]:
+def _get_zero_address_roles(engine: SSHEngine) -> tuple[str, ...]:
     return ZERO_ADDRESS.get(engine.view) or ()
 
 
-def _reaches(role: PasswordRole, address: str, is_zero_address: bool) -> bool:
+def _is_host_allowed(role: PasswordRole, address: str, is_zero_address: bool) -> bool:
     """Return whether the role may generate OTPs for this host. Exclusions always take precedence."""
     blocks, excluded = words(role.cidr_list), words(role.exclude_cidr_list)
     is_inside = is_zero_address or (bool(blocks) and address_in(address, blocks))
@@ -75,16 +75,16 @@ async def make(engine: SSHEngine, request: Request) -> Response | None:
         raise BadRequest(f'Role "{name}" not found')
     if not isinstance(role, PasswordRole):
         raise BadRequest(f"role {name} signs keys, it has no credentials")
-    address, username = _address(request), request.get("username", "") or role.default_user
+    address, username = _parse_address(request), request.get("username", "") or role.default_user
     allowed = words(role.allowed_users)
     if role.allowed_users_template:
         allowed = [user for text in allowed if (user := engine.fill(request, text)) is not None]
     if username != role.default_user and username not in allowed and allowed != ["*"]:
         raise BadRequest("Username is not present is allowed users list")
-    if not _reaches(role, address, name in _zero_address_roles(engine)):
+    if not _is_host_allowed(role, address, name in _get_zero_address_roles(engine)):
         raise BadRequest("Error validating IP: IP does not belong to role")
     password = timed_uuid(engine.system.now())
-    record = _record(password)
+    record = _build_otp_path(password)
     intent = engine.system.intend(request, Secret(kind=SECRET.name, renewable=False, internal={"record": record}))
     return await intent.settle(
         {"key": password, "key_type": "otp", "username": username, "ip": address, "port": role.port},
@@ -92,17 +92,17 @@ async def make(engine: SSHEngine, request: Request) -> Response | None:
     )
 
 
-def _record(password: str) -> str:
+def _build_otp_path(password: str) -> str:
     """Return the storage path of an OTP."""
     timed, digest = _TIMED.match(password), hashlib.sha256(password.encode(errors="replace")).hexdigest()
     return PASSWORDS + "".join(timed.groups() if timed else ()) + digest
 
 
-def _drop(tx: Transaction, lease: Mapping[str, str]) -> None:
+def _delete_otp(tx: Transaction, lease: Mapping[str, str]) -> None:
     tx.delete(lease["record"])
 
 
-SECRET: Final = SecretType("otp", drop=_drop)
+SECRET: Final = SecretType("otp", drop=_delete_otp)
 
 
 async def verify(engine: SSHEngine, request: Request) -> Response | None:
@@ -112,7 +112,7 @@ async def verify(engine: SSHEngine, request: Request) -> Response | None:
         return Response(data={"message": _ECHO[1]})
     if len(password) > _CHARACTERS_MAX:
         raise BadRequest("OTP not found")
-    record = _record(password)
+    record = _build_otp_path(password)
     with engine.view.transaction() as tx:
         packed = tx.get(record)
         if packed is None:
@@ -124,18 +124,18 @@ async def verify(engine: SSHEngine, request: Request) -> Response | None:
 
 async def lookup(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles that may generate OTPs for a host."""
-    address, anywhere = _address(request), _zero_address_roles(engine)
+    address, anywhere = _parse_address(request), _get_zero_address_roles(engine)
     found = []
     for name in ROLES.names(engine.view):
         role = engine.role(name)
         if isinstance(role, PasswordRole):
-            if _reaches(role, address, name in anywhere):
+            if _is_host_allowed(role, address, name in anywhere):
                 found.append(name)
             await asyncio.sleep(0)  # parsing one role's CIDR blocks takes up to 3 ms
     return Response(data={"roles": found or None})
 
 
-def _wanted_names(_before: tuple[str, ...] | None, request: Request) -> tuple[str, ...]:
+def _parse_role_names(_before: tuple[str, ...] | None, request: Request) -> tuple[str, ...]:
     """Parse the names of the zero-address roles. Raise BadRequest if there are none."""
     names = tuple(dict.fromkeys(request.get("roles", [])))
     if not names:
@@ -172,7 +172,7 @@ PATHS = (
         "config/zeroaddress",
         fields={"roles": StringList("Names of roles.")},
         describe=lambda names: {"roles": names},
-        decide=_wanted_names,
+        decide=_parse_role_names,
         delete=ZERO_ADDRESS.delete,
         help="Let roles give passwords for every host.",
     ),

@@ -16,7 +16,7 @@ PORT_DEFAULT: Final = 22
 _INT: Final = Int()
 
 
-def _wanted(_before: Role | None, request: Request) -> Role:
+def _build_role(_before: Role | None, request: Request) -> Role:
     """Build a role from the request; it fully replaces any existing one. Raises BadRequest."""
     kind = request.get("key_type", "")
     if not kind:
@@ -25,17 +25,17 @@ def _wanted(_before: Role | None, request: Request) -> Role:
         raise BadRequest("dynamic key type roles are no longer supported")
     if kind not in {"ca", "otp"}:
         raise BadRequest("invalid key type")
-    return _signing_role(request) if kind == "ca" else _password_role(request)
+    return _build_signing_role(request) if kind == "ca" else _build_password_role(request)
 
 
-def _given(request: Request, kind: type[Role]) -> dict[str, Any]:
+def _collect_fields(request: Request, kind: type[Role]) -> dict[str, Any]:
     """Return the request's fields that apply to a role type."""
     return {name: request.get(name) for name in kind.__struct_fields__ if request.get(name) is not None}
 
 
-def _signing_role(request: Request) -> SigningRole:
-    given = _given(request, SigningRole)
-    given["allowed_user_key_lengths"] = _lengths(request.get("allowed_user_key_lengths", {}))
+def _build_signing_role(request: Request) -> SigningRole:
+    given = _collect_fields(request, SigningRole)
+    given["allowed_user_key_lengths"] = _parse_key_lengths(request.get("allowed_user_key_lengths", {}))
     for name in ("ttl", "max_ttl", "not_before_duration"):
         given[name] = int(request.get(name, 0))
     role = SigningRole(**given)
@@ -48,7 +48,7 @@ def _signing_role(request: Request) -> SigningRole:
     return role
 
 
-def _lengths(given: dict[str, Any]) -> dict[str, tuple[int, ...]]:
+def _parse_key_lengths(given: dict[str, Any]) -> dict[str, tuple[int, ...]]:
     try:
         return {
             name: tuple(_INT.coerce(size) for size in (sizes if isinstance(sizes, list) else [sizes]))
@@ -58,8 +58,8 @@ def _lengths(given: dict[str, Any]) -> dict[str, tuple[int, ...]]:
         raise BadRequest("allowed_user_key_lengths maps types of keys to a number of bits, or a list of them") from None
 
 
-def _password_role(request: Request) -> PasswordRole:
-    role = PasswordRole(**_given(request, PasswordRole))
+def _build_password_role(request: Request) -> PasswordRole:
+    role = PasswordRole(**_collect_fields(request, PasswordRole))
     if not role.default_user:
         raise BadRequest("missing default user")
     if not 0 < role.port < 65536:
@@ -75,7 +75,7 @@ def _password_role(request: Request) -> PasswordRole:
     return role
 
 
-def _describe(role: Role) -> dict[str, Any]:
+def _describe_role(role: Role) -> dict[str, Any]:
     data = {"key_type": role_type(role), **msgspec.structs.asdict(role)}
     if isinstance(role, PasswordRole) and not role.allowed_users_template:
         del data["allowed_users_template"]  # Vault has this field for CA roles only
@@ -127,8 +127,8 @@ _FIELDS: Final[dict[str, Field]] = {
 PATHS = ROLES.paths(
     "roles/{role}",
     fields=_FIELDS,
-    describe=_describe,
-    decide=_wanted,
+    describe=_describe_role,
+    decide=_build_role,
     list=list_names,
     help="Make, read and delete roles.",
     list_help="List the names of roles.",

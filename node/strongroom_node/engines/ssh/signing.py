@@ -31,21 +31,21 @@ _PLACEHOLDER: Final = re.compile(r"\{\{\s*(\w+)\s*\}\}")
 
 async def sign_key(engine: SSHEngine, request: Request) -> Response | None:
     """Sign the caller's public key."""
-    role = _role(engine, request)
+    role = _get_signing_role(engine, request)
     if not (text := request.get("public_key", "")):
         raise BadRequest("missing public_key")
     public = keypair.read_public(text)
     keypair.check_lengths(public, role.allowed_user_key_lengths)
-    return await _signed(engine, request, role, public)
+    return await _sign_certificate(engine, request, role, public)
 
 
 async def issue(engine: SSHEngine, request: Request) -> Response | None:
     """Generate a key pair and sign it. The private key is returned but not stored."""
-    role = _role(engine, request)
+    role = _get_signing_role(engine, request)
     wanted = keypair.wanted(request.get("key_type"), request.get("key_bits"), rsa_bits=2048)
     private = await engine.system.run_long(wanted.make)
     keypair.check_lengths(private.public_key(), role.allowed_user_key_lengths)
-    response = await _signed(engine, request, role, private.public_key())
+    response = await _sign_certificate(engine, request, role, private.public_key())
     response.data = {
         **(response.data or {}),
         "private_key": keypair.private_text(private),
@@ -54,7 +54,7 @@ async def issue(engine: SSHEngine, request: Request) -> Response | None:
     return response
 
 
-def _role(engine: SSHEngine, request: Request) -> SigningRole:
+def _get_signing_role(engine: SSHEngine, request: Request) -> SigningRole:
     name = request.fields["role"]
     role = engine.role(name)
     if role is None:
@@ -64,23 +64,23 @@ def _role(engine: SSHEngine, request: Request) -> SigningRole:
     return role
 
 
-async def _signed(engine: SSHEngine, request: Request, role: SigningRole, public: Public) -> Response:
+async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRole, public: Public) -> Response:
     authority = authority_of(engine)
-    _check_asked(request)
+    _check_request_size(request)
     now, serial = int(engine.system.now()), int.from_bytes(random_bytes(8), "big")
     response = Response()
     contents = Contents(
-        type=_type(request, role),
+        type=_select_cert_type(request, role),
         public=public,
         serial=serial,
-        key_id=_key_id(request, role, public),
-        principals=_principals(engine, request, role),
+        key_id=_build_key_id(request, role, public),
+        principals=_select_principals(engine, request, role),
         begins=max(0, now - role.not_before_duration),
-        ends=now + _seconds(engine, request, role),
-        critical_options=_critical_options(request, role),
-        extensions=_extensions(engine, request, role, response),
+        ends=now + _select_ttl(engine, request, role),
+        critical_options=_select_critical_options(request, role),
+        extensions=_select_extensions(engine, request, role, response),
     )
-    _check_size(contents)
+    _check_certificate_size(contents)
     job = partial(sign, contents, authority.private, role.algorithm_signer)
     response.data = {
         "serial_number": f"{serial:x}",
@@ -89,7 +89,7 @@ async def _signed(engine: SSHEngine, request: Request, role: SigningRole, public
     return response
 
 
-def _check_asked(request: Request) -> None:
+def _check_request_size(request: Request) -> None:
     """Reject an oversized request before each of its names is compared with each name that the role allows."""
     options = (*request.get("critical_options", {}).items(), *request.get("extensions", {}).items())
     texts = (request.get("valid_principals", ""), *(text for option in options for text in option))
@@ -97,14 +97,14 @@ def _check_asked(request: Request) -> None:
         raise BadRequest(_TOO_LONG)
 
 
-def _check_size(contents: Contents) -> None:
+def _check_certificate_size(contents: Contents) -> None:
     options = (*contents.critical_options.items(), *contents.extensions.items())
     texts = (contents.key_id, *contents.principals, *(text for option in options for text in option))
     if sum(len(text.encode()) for text in texts) > TEXT_BYTES_MAX:
         raise BadRequest(_TOO_LONG)
 
 
-def _type(request: Request, role: SigningRole) -> str:
+def _select_cert_type(request: Request, role: SigningRole) -> str:
     asked = str(request.get("cert_type"))
     if asked not in TYPES:
         raise BadRequest("cert_type must be either 'user' or 'host'")
@@ -113,7 +113,7 @@ def _type(request: Request, role: SigningRole) -> str:
     return asked
 
 
-def _key_id(request: Request, role: SigningRole, public: Public) -> str:
+def _build_key_id(request: Request, role: SigningRole, public: Public) -> str:
     """Return the key ID, which servers log when the certificate is used."""
     if asked := request.get("key_id", ""):
         if not role.allow_user_key_ids:
@@ -129,7 +129,7 @@ def _key_id(request: Request, role: SigningRole, public: Public) -> str:
     return _PLACEHOLDER.sub(lambda found: values.get(found[1], found[0]), role.key_id_format or usual)
 
 
-def _seconds(engine: SSHEngine, request: Request, role: SigningRole) -> int:
+def _select_ttl(engine: SSHEngine, request: Request, role: SigningRole) -> int:
     longest = int(role.max_ttl or engine.system.max_lease_ttl())
     asked = int(request.get("ttl", 0))
     if asked > longest:
@@ -140,7 +140,7 @@ def _seconds(engine: SSHEngine, request: Request, role: SigningRole) -> int:
 # --- principals, critical options and extensions
 
 
-def _principals(engine: SSHEngine, request: Request, role: SigningRole) -> list[str]:
+def _select_principals(engine: SSHEngine, request: Request, role: SigningRole) -> list[str]:
     """Return the certificate's principals. Raise BadRequest if the role does not allow one of them."""
     is_host = request.get("cert_type") == "host"
     allowed, is_templated = (
@@ -152,7 +152,7 @@ def _principals(engine: SSHEngine, request: Request, role: SigningRole) -> list[
     if not asked and not is_host:
         asked = words(role.default_user)
         if role.default_user_template:
-            asked = [_filled(engine, request, text) for text in asked]
+            asked = [_expand_template(engine, request, text) for text in asked]
     if not asked and not role.allow_empty_principals:
         raise BadRequest(
             "refusing to issue unsafe, globally-valid certificate with no principals specified; set valid_principals "
@@ -169,12 +169,12 @@ def _principals(engine: SSHEngine, request: Request, role: SigningRole) -> list[
         raise BadRequest("role is not configured to allow any principals")
     longest = max(map(len, names)) if is_host else 0
     for name in asked:
-        if not (_is_host_of(name, names, longest, role) if is_host else name in names):
+        if not (_is_host_allowed(name, names, longest, role) if is_host else name in names):
             raise BadRequest(f"{name} is not a valid value for valid_principals")
     return asked
 
 
-def _is_host_of(name: str, domains: frozenset[str], longest: int, role: SigningRole) -> bool:
+def _is_host_allowed(name: str, domains: frozenset[str], longest: int, role: SigningRole) -> bool:
     """Return whether the role allows the host. Suffixes longer than `longest`, its longest domain, are skipped."""
     if role.allow_bare_domains and name in domains:
         return True
@@ -182,14 +182,14 @@ def _is_host_of(name: str, domains: frozenset[str], longest: int, role: SigningR
     return role.allow_subdomains and any(name[dot.end() :] in domains for dot in dots)
 
 
-def _filled(engine: SSHEngine, request: Request, text: str) -> str:
+def _expand_template(engine: SSHEngine, request: Request, text: str) -> str:
     found = engine.fill(request, text)
     if found is None:
         raise BadRequest(f"template '{text}' could not be rendered: the caller's identity has no such value")
     return found
 
 
-def _critical_options(request: Request, role: SigningRole) -> Mapping[str, str]:
+def _select_critical_options(request: Request, role: SigningRole) -> Mapping[str, str]:
     asked: dict[str, str] = request.get("critical_options", {})
     allowed = words(role.allowed_critical_options)
     if allowed and (strange := sorted(name for name in asked if name not in allowed)):
@@ -197,7 +197,7 @@ def _critical_options(request: Request, role: SigningRole) -> Mapping[str, str]:
     return asked or role.default_critical_options
 
 
-def _extensions(engine: SSHEngine, request: Request, role: SigningRole, response: Response) -> Mapping[str, str]:
+def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, response: Response) -> Mapping[str, str]:
     asked: dict[str, str] = request.get("extensions", {})
     if asked:
         allowed = words(role.allowed_extensions)

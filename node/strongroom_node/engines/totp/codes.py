@@ -13,7 +13,7 @@ from strongroom_node.sdk.response import Response
 
 async def read(engine: TOTPEngine, request: Request) -> Response | None:
     """Return the current code and its expiry."""
-    totp = _present(engine.key(request.fields["name"]), request).totp
+    totp = _require_key(engine.key(request.fields["name"]), request).totp
     now = engine.system.now()
     counter = totp.counter(now)
     return Response(
@@ -33,7 +33,7 @@ async def check(engine: TOTPEngine, request: Request) -> Response | None:
         raise BadRequest("the code value is required")
     now = engine.system.now()
     with engine.view.transaction() as tx:
-        key = _present(KEYS.get(tx, name), request)
+        key = _require_key(KEYS.get(tx, name), request)
         if len(code) != key.totp.digits:
             raise BadRequest(f"invalid number of digits for the code: it has {key.totp.digits}")
         periods = key.totp.periods_of(code, now)
@@ -47,7 +47,7 @@ async def check(engine: TOTPEngine, request: Request) -> Response | None:
     return Response(data={"valid": bool(periods)})
 
 
-def _present(key: Key | None, request: Request) -> Key:
+def _require_key(key: Key | None, request: Request) -> Key:
     if key is None:
         raise BadRequest(f"unknown key: {request.fields['name']}")
     return key

@@ -27,13 +27,13 @@ _NUMBER: Final = re.compile(r"[0-9]{1,9}")
 async def write(engine: TOTPEngine, request: Request) -> Response | None:
     """Generate or import a key."""
     generated = bool(request.get("generate", False))
-    key = _generated(request) if generated else _imported(request)
+    key = _generate_key(request) if generated else _import_key(request)
     if max(len(key.issuer), len(key.account)) > LABEL_CHARACTERS_MAX:
         raise BadRequest(f"issuer and account_name have at most {LABEL_CHARACTERS_MAX} characters")
-    answer = await _shown(engine, key, request) if generated and request.get("exported") else None
+    answer = await _export_key(engine, key, request) if generated and request.get("exported") else None
 
     def changed(before: Key | None, _request: Request) -> Key:
-        if before is None or not _makes_same_codes(before.totp, key.totp):
+        if before is None or not _has_same_codes(before.totp, key.totp):
             return key
         return msgspec.structs.replace(key, used=before.used)
 
@@ -41,12 +41,12 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
     return answer
 
 
-def _makes_same_codes(old: TOTP, new: TOTP) -> bool:
+def _has_same_codes(old: TOTP, new: TOTP) -> bool:
     """Return whether a rewritten key produces the same codes, so that used codes must stay marked as used."""
     return old.period == new.period and hmac.compare_digest(old.secret, new.secret)
 
 
-def _generated(request: Request) -> Key:
+def _generate_key(request: Request) -> Key:
     """Build a key with a new random secret. Raises BadRequest."""
     for name in ("key", "url"):
         if request.get(name, ""):
@@ -62,10 +62,10 @@ def _generated(request: Request) -> Key:
         raise BadRequest("the account_name value is required for generated keys")
     if not issuer:
         raise BadRequest("the issuer value is required for generated keys")
-    return Key(totp=_totp(request, random_bytes(size)), issuer=issuer, account=account)
+    return Key(totp=_build_totp(request, random_bytes(size)), issuer=issuer, account=account)
 
 
-async def _shown(engine: TOTPEngine, key: Key, request: Request) -> Response:
+async def _export_key(engine: TOTPEngine, key: Key, request: Request) -> Response:
     """Return a new key's otpauth URL and its QR code. The secret is never returned again."""
     url, pixels = key.totp.url(key.issuer, key.account), request.get("qr_size")
     if not pixels:
@@ -77,11 +77,11 @@ async def _shown(engine: TOTPEngine, key: Key, request: Request) -> Response:
     return Response(data={"barcode": encode_base64(picture), "url": url})
 
 
-def _imported(request: Request) -> Key:
+def _import_key(request: Request) -> Key:
     """Build a key from an imported secret or URL. The URL takes precedence over other fields. Raises BadRequest."""
     issuer, account = request.get("issuer", ""), request.get("account_name", "")
     if not (url := request.get("url", "")):
-        return Key(totp=_totp(request, _secret(request.get("key", ""))), issuer=issuer, account=account)
+        return Key(totp=_build_totp(request, _decode_secret(request.get("key", ""))), issuer=issuer, account=account)
     try:
         parts = urlsplit(url)
         asked = dict(reversed(parse_qsl(parts.query)))
@@ -91,17 +91,17 @@ def _imported(request: Request) -> Key:
         raise BadRequest("the url must begin with otpauth://totp/")
     before, colon, after = unquote(parts.path).removeprefix("/").partition(":")
     issuer, account = (before, after) if colon else (issuer, before)
-    totp = _totp(
+    totp = _build_totp(
         request,
-        _secret(asked.get("secret", "")),
-        period=_number(asked, "period"),
-        digits=_number(asked, "digits"),
+        _decode_secret(asked.get("secret", "")),
+        period=_parse_url_number(asked, "period"),
+        digits=_parse_url_number(asked, "digits"),
         algorithm=asked.get("algorithm", ""),
     )
     return Key(totp=totp, issuer=asked.get("issuer") or issuer, account=account)
 
 
-def _secret(text: str) -> bytes:
+def _decode_secret(text: str) -> bytes:
     if not text:
         raise BadRequest("the key value is required")
     if len(text) > 2 * SECRET_BYTES_MAX:  # base32 encodes five bytes as eight characters
@@ -112,7 +112,7 @@ def _secret(text: str) -> bytes:
         raise BadRequest("invalid key value: illegal base32 data") from None
 
 
-def _number(asked: dict[str, str], name: str) -> int | None:
+def _parse_url_number(asked: dict[str, str], name: str) -> int | None:
     text = asked.get(name)
     if not text:
         return None
@@ -121,7 +121,7 @@ def _number(asked: dict[str, str], name: str) -> int | None:
     return int(text)
 
 
-def _totp(
+def _build_totp(
     request: Request, secret: bytes, period: int | None = None, digits: int | None = None, algorithm: str = ""
 ) -> TOTP:
     """Build the TOTP settings from the request. Arguments parsed from a URL take precedence. Raises BadRequest."""
@@ -134,7 +134,7 @@ def _totp(
     ).checked()
 
 
-def _describe(key: Key) -> dict[str, Any]:
+def _describe_key(key: Key) -> dict[str, Any]:
     """Return a key's settings, without its secret."""
     return {
         "issuer": key.issuer,
@@ -162,7 +162,7 @@ PATHS = KEYS.paths(
         "qr_size": Int("Pixels a side of the QR code; 0 for none.", default=200),
         "url": Text("An otpauth:// URL with secret and settings, which hold before other fields.", secret=True),
     },
-    describe=_describe,
+    describe=_describe_key,
     write=write,
     setting=False,
     help="Make, read and delete keys.",

@@ -63,7 +63,9 @@ class Kind:
         return self.bits > 0
 
 
-def _aead(name: str, number: int, key_bytes: int, nonce_bytes: int, cipher: Callable[[bytes], AEADCipher]) -> Kind:
+def _define_aead_kind(
+    name: str, number: int, key_bytes: int, nonce_bytes: int, cipher: Callable[[bytes], AEADCipher]
+) -> Kind:
     return Kind(
         name,
         number,
@@ -76,28 +78,28 @@ def _aead(name: str, number: int, key_bytes: int, nonce_bytes: int, cipher: Call
     )
 
 
-def _ecdsa(name: str, number: int, label: str, curve: ec.EllipticCurve) -> Kind:
+def _define_ecdsa_kind(name: str, number: int, label: str, curve: ec.EllipticCurve) -> Kind:
     return Kind(name, number, Family.ECDSA, label, curve=curve, is_slow=curve.key_size > 256, signs=True)
 
 
-def _rsa(number: int, bits: int) -> Kind:
+def _define_rsa_kind(number: int, bits: int) -> Kind:
     return Kind(f"rsa-{bits}", number, Family.RSA, f"rsa-{bits}", bits=bits, encrypts=True, signs=True)
 
 
 KINDS: Final[dict[str, Kind]] = {
     kind.name: kind
     for kind in (
-        _aead("aes128-gcm96", 8, 16, 12, AESGCM),
-        _aead("aes256-gcm96", 0, 32, 12, AESGCM),
-        _aead("chacha20-poly1305", 5, 32, 12, ChaCha20Poly1305),
-        _aead("xchacha20-poly1305", 11, 32, 24, XChaCha20Poly1305),
+        _define_aead_kind("aes128-gcm96", 8, 16, 12, AESGCM),
+        _define_aead_kind("aes256-gcm96", 0, 32, 12, AESGCM),
+        _define_aead_kind("chacha20-poly1305", 5, 32, 12, ChaCha20Poly1305),
+        _define_aead_kind("xchacha20-poly1305", 11, 32, 24, XChaCha20Poly1305),
         Kind("ed25519", 2, Family.ED25519, "ed25519", signs=True, derives=True),
-        _ecdsa("ecdsa-p256", 1, "P-256", ec.SECP256R1()),
-        _ecdsa("ecdsa-p384", 6, "P-384", ec.SECP384R1()),
-        _ecdsa("ecdsa-p521", 7, "P-521", ec.SECP521R1()),
-        _rsa(3, 2048),
-        _rsa(9, 3072),
-        _rsa(4, 4096),
+        _define_ecdsa_kind("ecdsa-p256", 1, "P-256", ec.SECP256R1()),
+        _define_ecdsa_kind("ecdsa-p384", 6, "P-384", ec.SECP384R1()),
+        _define_ecdsa_kind("ecdsa-p521", 7, "P-521", ec.SECP521R1()),
+        _define_rsa_kind(3, 2048),
+        _define_rsa_kind(9, 3072),
+        _define_rsa_kind(4, 4096),
         Kind("hmac", 10, Family.HMAC),
     )
 }
