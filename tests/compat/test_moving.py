@@ -59,7 +59,7 @@ def test_policies_and_secrets_come_over(tmp_path: Path) -> None:
                 text=True,
             )
             missing, left = sorted(done.stdout.splitlines())
-            assert left == "left out, since it is deleted: secret/gone"
+            assert left == "skipped because it is deleted: secret/gone"
             assert missing.startswith("NOT COPIED: forgotten/z: no handler for route")
 
         assert "secret/data/team/*" in target.sys.read_policy("team")["data"]["rules"]
