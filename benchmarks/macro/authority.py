@@ -138,11 +138,11 @@ async def stored(folder: Path, many: int) -> Iterator[tuple[str, float, float]]:
     return iter(
         (
             ("issue, CPU ms with a thousand stored", before, 0.0),
-            ("issue, CPU ms with all of them", after, before * GROWTH_MAX),
+            ("issue, CPU ms with all stored", after, before * GROWTH_MAX),
             ("a page of the inventory, CPU ms", page, PAGE_MS_MAX),
-            ("certificates that tidying removed", removed, 0.0),
-            ("CPU s that it took, with all that was issued meanwhile", time.process_time() - began, 0.0),
-            ("issue meanwhile, CPU ms of all work, 99 of 100 within", p99(waited), 0.0),
+            ("certificates removed by tidy", removed, 0.0),
+            ("tidy, CPU s including concurrent issuance", time.process_time() - began, 0.0),
+            ("issue during tidy, p99 CPU ms of all work", p99(waited), 0.0),
         )
     )
 
@@ -172,9 +172,9 @@ async def revoked(folder: Path, many: int) -> Iterator[tuple[str, float, float]]
     await pki.store.close()
     return iter(
         (
-            ("a revocation with its new list, CPU s", alone, LIST_SECONDS_MAX),
-            ("bytes of the list, which openssl verifies", path.stat().st_size, 0.0),
-            ("reads meanwhile, CPU ms of all work, 99 of 100 within", p99(waited), TURN_MS_MAX),
+            ("a revocation with a CRL rebuild, CPU s", alone, LIST_SECONDS_MAX),
+            ("bytes of the CRL, verified by openssl", path.stat().st_size, 0.0),
+            ("reads during the rebuild, p99 CPU ms of all work", p99(waited), TURN_MS_MAX),
         )
     )
 

@@ -39,7 +39,9 @@ class Case:
     def __str__(self) -> str:
         words = [self.workload]
         words += [f"{self.nodes} nodes, {self.to}"] if self.nodes > 1 else []
-        words += [f"{self.connections} connections"] if self.connections != 32 else []
+        words += (
+            [f"{self.connections} connection{'s' if self.connections > 1 else ''}"] if self.connections != 32 else []
+        )
         words += [f"{self.value_bytes} bytes"] if self.value_bytes != 1024 else []
         words += [name for name in ("tls", "audit") if getattr(self, name)]
         words += ["open loop"] if self.loop == OPEN else []

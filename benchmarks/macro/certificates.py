@@ -123,14 +123,18 @@ def files(server: Server, size: int) -> Items:
 CERTIFICATES: dict[str, Workload | Revocation | Fetching] = {
     workload.name: workload
     for workload in (
-        Workload("pki-issue", "a key and a certificate, which is stored", "POST", "pki/issue/stored", request, dict),
-        Workload("pki-sign", "a certificate for a CSR, which is stored", "POST", "pki/sign/stored", csr, dict),
-        Workload("pki-issue-plain", "the same as pki-issue, not stored", "POST", "pki/issue/plain", request, dict),
-        Workload("pki-issue-rsa", "the same with an RSA key of 2048 bits", "POST", "pki/issue/rsa", request, dict),
-        Fetching("pki-ocsp", "whether a certificate is revoked", "pki/ocsp/", partial(questions, with_nonce=False)),
-        Fetching("pki-ocsp-nonce", "the same with a nonce", "pki/ocsp/", partial(questions, with_nonce=True)),
-        Fetching("pki-ca", "the authority's certificate", "pki/ca/", files),
-        Revocation("pki-revoke", "a revocation, with a new list", MOUNT, authority),
-        Revocation("pki-revoke-full", f"the same with {LISTED:,} on the list", FULL, full_list),
+        Workload(
+            "pki-issue", "issue and store a certificate with a new key", "POST", "pki/issue/stored", request, dict
+        ),
+        Workload("pki-sign", "sign a CSR and store the certificate", "POST", "pki/sign/stored", csr, dict),
+        Workload(
+            "pki-issue-plain", "pki-issue without storing the certificate", "POST", "pki/issue/plain", request, dict
+        ),
+        Workload("pki-issue-rsa", "issue a certificate with an RSA-2048 key", "POST", "pki/issue/rsa", request, dict),
+        Fetching("pki-ocsp", "query a certificate's OCSP status", "pki/ocsp/", partial(questions, with_nonce=False)),
+        Fetching("pki-ocsp-nonce", "pki-ocsp with a nonce", "pki/ocsp/", partial(questions, with_nonce=True)),
+        Fetching("pki-ca", "fetch the CA certificate", "pki/ca/", files),
+        Revocation("pki-revoke", "revoke a certificate and rebuild the CRL", MOUNT, authority),
+        Revocation("pki-revoke-full", f"pki-revoke with {LISTED:,} entries in the CRL", FULL, full_list),
     )
 }

@@ -88,7 +88,7 @@ def floor_of(kind: str, seconds: float) -> float:
 def floors(seconds: float) -> list[dict[str, Any]]:
     """What no server could leave out, measured now."""
     found = [
-        {"part": f"{name}: answers 1 KiB and does nothing", "cpu_us": floor_of(kind, seconds)}
+        {"part": f"{name}: returns a fixed 1 KiB response", "cpu_us": floor_of(kind, seconds)}
         for kind, name in (("uvloop", "a bare event loop"), ("aiohttp", "a bare aiohttp server"))
     ]
     chosen = [case for case in CASES if case.is_floor]

@@ -10,8 +10,8 @@ _WAITS = re.compile(
 )
 
 FUNCTIONS = {
-    ("http/connection.py", "_send"): "write the answer",
-    ("http/connection.py", "_read_head"): "read the message",
+    ("http/connection.py", "_send"): "write the response",
+    ("http/connection.py", "_read_head"): "parse the request",
     ("core/pipeline.py", "_route"): "route",
     ("core/pipeline.py", "_authenticate"): "token",
     ("core/pipeline.py", "_count_use"): "token",
@@ -22,11 +22,11 @@ FUNCTIONS = {
     ("core/pipeline.py", "handle"): "pipeline itself",
 }
 FILES = (
-    ("strongroom_node/http/head", "read the message"),
-    ("strongroom_node/http/decode", "read the message"),
-    ("strongroom_node/http/answer", "write the answer"),
+    ("strongroom_node/http/head", "parse the request"),
+    ("strongroom_node/http/decode", "parse the request"),
+    ("strongroom_node/http/answer", "write the response"),
     ("strongroom_node/http/", "connection"),
-    ("strongroom_node/ha/", "which node answers"),
+    ("strongroom_node/ha/", "node selection"),
     ("strongroom_node/audit/", "audit"),
     ("strongroom_node/quotas/", "quota"),
     ("strongroom_cluster/", "log"),
@@ -37,8 +37,8 @@ REST = "event loop"
 ORDER = (
     REST,
     "connection",
-    "read the message",
-    "which node answers",
+    "parse the request",
+    "node selection",
     "pipeline itself",
     "route",
     "token",
@@ -48,7 +48,7 @@ ORDER = (
     "engine",
     "log",
     "lease, login, wrap",
-    "write the answer",
+    "write the response",
 )
 
 

@@ -177,7 +177,7 @@ def _encoded(name: str) -> Callable[[str], dict[str, str]]:
 
 WRITE = Workload(
     "kv-write",
-    "a new version of a secret",
+    "write a new version of a secret",
     "POST",
     "kv/data/{size}/{n}",
     values,
@@ -186,13 +186,13 @@ WRITE = Workload(
 
 WRITE_MANY = replace(WRITE, path="kv/data/many{size}/{n}", items=many_values)
 
-READ = Workload("kv-read", "the newest version of a secret", "GET", "kv/data/{size}/{n}", secrets)
+READ = Workload("kv-read", "read the latest version of a secret", "GET", "kv/data/{size}/{n}", secrets)
 ENCRYPT = Workload(
-    "encrypt", "a value with AES-256-GCM", "POST", "transit/encrypt/bench", values, _encoded("plaintext")
+    "encrypt", "encrypt a value with AES-256-GCM", "POST", "transit/encrypt/bench", values, _encoded("plaintext")
 )
 BRIEF_TOKEN = Workload(
     "brief-token",
-    "a token that ends in a minute",
+    "create a token with a TTL of one minute",
     "POST",
     "auth/token/create",
     one_value,
@@ -203,41 +203,43 @@ WORKLOADS: dict[str, Workload | Mix | Spread] = {
     workload.name: workload
     for workload in (
         READ,
-        Spread("kv-read-new", f"one of {MANY:,} secrets in turn, with one of {CALLERS:,} tokens"),
+        Spread("kv-read-new", f"read one of {MANY:,} secrets in turn, with one of {CALLERS:,} tokens"),
         WRITE,
         Mix("kv-mixed", "nine reads, then a write", ((READ, 9), (WRITE, 1))),
         Workload(
             "kv-cas",
-            "a new version, if the present one is the one named",
+            "write a new version with check-and-set",
             "POST",
             "kv/data/cas{run}/{n}",
             values,
             lambda value: {"data": {"value": value}, "options": {"cas": TURN}},
         ),
-        Workload("kv-list", "the names of all secrets in a folder", "GET", "kv/metadata/{size}?list=true", secrets),
+        Workload("kv-list", "list all secrets under a prefix", "GET", "kv/metadata/{size}?list=true", secrets),
         ENCRYPT,
         Workload(
             "decrypt",
-            "a value with AES-256-GCM",
+            "decrypt a value with AES-256-GCM",
             "POST",
             "transit/decrypt/bench",
             ciphertexts,
             lambda ciphertext: {"ciphertext": ciphertext},
         ),
-        Workload("encrypt-batch", f"{BATCH} values in one request", "POST", "transit/encrypt/bench", batch, dict),
-        Workload("sign", "a value with Ed25519", "POST", "transit/sign/signer", values, _encoded("input")),
+        Workload(
+            "encrypt-batch", f"encrypt {BATCH} values in one request", "POST", "transit/encrypt/bench", batch, dict
+        ),
+        Workload("sign", "sign a value with Ed25519", "POST", "transit/sign/signer", values, _encoded("input")),
         Workload(
             "token-create",
-            "a child token that lives an hour",
+            "create a child token with a TTL of one hour",
             "POST",
             "auth/token/create",
             one_value,
             lambda _: {"ttl": "1h"},
         ),
-        Workload("token-lookup", "what a token tells of itself", "GET", "auth/token/lookup-self", one_value),
+        Workload("token-lookup", "look up the caller's own token", "GET", "auth/token/lookup-self", one_value),
         Workload(
             "login",
-            "user name and password, which bcrypt hashes",
+            "log in with userpass, which uses bcrypt",
             "POST",
             "auth/userpass/login/bench",
             one_value,
@@ -245,7 +247,7 @@ WORKLOADS: dict[str, Workload | Mix | Spread] = {
         ),
         Workload(
             "wrap",
-            "a value, to be had once with a wrapping token",
+            "wrap a value in a single-use wrapping token",
             "POST",
             "sys/wrapping/wrap",
             values,

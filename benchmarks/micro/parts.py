@@ -32,14 +32,14 @@ POLICY = "".join(
 # --- what cannot be left out -------------------------------------------------------------------------
 
 
-@case("AES-256-GCM opens 1 KiB", is_floor=True)
+@case("AES-256-GCM: decrypt 1 KiB", is_floor=True)
 def _(_place: Place) -> Work:
     cipher, nonce = AESGCM(KEY), bytes(12)
     sealed = cipher.encrypt(nonce, VALUE, b"")
     return lambda: cipher.decrypt(nonce, sealed, b"")
 
 
-@case("LMDB finds 1 KiB", is_floor=True)
+@case("LMDB: read 1 KiB", is_floor=True)
 def _(place: Place) -> Work:
     environment = lmdb.open(str(place.folder), map_size=1 << 26)
     with environment.begin(write=True) as writer:
@@ -49,7 +49,7 @@ def _(place: Place) -> Work:
     return lambda: get(b"500")
 
 
-@case("JSON with 1 KiB, read and written", is_floor=True)
+@case("JSON: decode and encode 1 KiB", is_floor=True)
 def _(_place: Place) -> Work:
     text = json.dumps({"data": {"value": "v" * 1024}}).encode()
     decode, encode = msgspec.json.Decoder().decode, msgspec.json.Encoder().encode
@@ -64,13 +64,13 @@ def _(_place: Place) -> Work:
 # --- storage -----------------------------------------------------------------------------------------
 
 
-@case("frame: seal 1 KiB")
+@case("frame: encrypt 1 KiB")
 def _(_place: Place) -> Work:
     key = AEAD(KEY)
     return lambda: seal_frame(key, 1, b"a/path", VALUE)
 
 
-@case("frame: open 1 KiB")
+@case("frame: decrypt 1 KiB")
 def _(_place: Place) -> Work:
     key = AEAD(KEY)
     frame = seal_frame(key, 1, b"a/path", VALUE)
@@ -161,7 +161,7 @@ def _(place: Place) -> Work:
     return find
 
 
-@case("lease index: the next 100 of 1,000 that end")
+@case("lease index: the next 100 of 1,000 to expire")
 async def _(place: Place) -> Work:
     index = LeaseIndex(place.node.core.parts.barrier)
     with index.view.transaction() as tx:

@@ -53,14 +53,14 @@ async def _(place: Place) -> AsyncIterator[Work]:
     await stop(stores)
 
 
-@case("three nodes: read index of the active one, 128 at once", budget_us=60, at_once=128)
+@case("three nodes: read index on the active node, 128 at once", budget_us=60, at_once=128)
 async def _(place: Place) -> AsyncIterator[Work]:
     stores = await start(place.folder)
     yield stores[0].log.read_index
     await stop(stores)
 
 
-@case("three nodes: read index of a standby, 128 at once", at_once=128)
+@case("three nodes: read index on a standby, 128 at once", at_once=128)
 async def _(place: Place) -> AsyncIterator[Work]:
     stores = await start(place.folder)
     yield stores[1].log.read_index

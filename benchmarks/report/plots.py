@@ -19,11 +19,11 @@ mpl.rcParams |= {"font.size": 9, "axes.spines.top": False, "axes.spines.right": 
 
 def cpu() -> Any:
     """Every workload in the usual situation."""
-    return _pairs(CLOSED, "cpu_us", 1.0, "CPU microseconds a request, all processes (fewer is better)")
+    return _pairs(CLOSED, "cpu_us", 1.0, "CPU microseconds per request, all processes (lower is better)")
 
 
 def latency() -> Any:
-    return _pairs(OPEN, "p99_us", 1000.0, "99th percentile, milliseconds (fewer is better)")
+    return _pairs(OPEN, "p99_us", 1000.0, "99th percentile, milliseconds (lower is better)")
 
 
 def _pairs(loop: str, name: str, unit: float, label: str) -> Any:
@@ -62,7 +62,7 @@ def steps() -> Any:
         axes.barh([row["workload"] for row in result["rows"]], numbers, 0.6, left, color=colour, label=name)
         left = [start + number for start, number in zip(left, numbers, strict=True)]
     axes.invert_yaxis()
-    axes.set_xlabel("CPU microseconds a request")
+    axes.set_xlabel("CPU microseconds per request")
     figure.legend(frameon=False, ncols=4, loc="outside lower center", fontsize=8)
     return figure
 

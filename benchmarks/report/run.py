@@ -15,8 +15,8 @@ PLOTS = PROJECT / "docs" / "performance"
 HTML = PROJECT / "run" / "performance.html"
 
 INTRODUCTION = (
-    "`make bench-report` makes this page of result files; "
-    "[benchmarks/README.md](../benchmarks/README.md) tells how they are measured and what is promised."
+    "`make bench-report` generates this page from the result files. "
+    "[benchmarks/README.md](../benchmarks/README.md) describes the method and the targets."
 )
 STYLE = """
 body { font: 15px/1.5 system-ui, sans-serif; max-width: 62em; margin: 2em auto; padding: 0 1em; color: #222 }

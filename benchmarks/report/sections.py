@@ -39,15 +39,15 @@ def conditions(result: Result) -> str:
     peer = f", OpenBao {versions['openbao']}" if "openbao" in versions else ""
     return (
         f"Measured {result['date']} at commit {versions['commit']} on {machine['cpu']}, {machine['cores']} cores, "
-        f"{machine['memory_gib']} GiB, load {machine['load_before']} before it began; Linux {machine['kernel']}, "
+        f"{machine['memory_gib']} GiB, load average {machine['load_before']} at the start; Linux {machine['kernel']}, "
         f"Python {machine['python']}{peer}."
     )
 
 
 def promises(result: Result) -> list[Part]:
     if not result["missed"]:
-        return ["Everything promised was reached."]
-    return [Table([["promised and not reached"], *([line] for line in result["missed"])])]
+        return ["All targets were met."]
+    return [Table([["Missed targets"], *([line] for line in result["missed"])])]
 
 
 # --- beside OpenBao ----------------------------------------------------------------------------------
@@ -55,20 +55,20 @@ def promises(result: Result) -> list[Part]:
 
 def compared(result: Result) -> list[Part]:
     rows = [(Case(**row["case"]), row) for row in result["rows"]]
-    parts: list[Part] = [conditions(result), Plot("cpu", "CPU time a request"), closed_table(rows)]
+    parts: list[Part] = [conditions(result), Plot("cpu", "CPU time per request"), closed_table(rows)]
     if any(case.loop == OPEN for case, _ in rows):
         parts += [
-            "At a constant rate of half of what OpenBao can do, latency counted from the moment a request was due:",
-            Plot("latency", "99 of 100 requests are answered within"),
+            "Latency at a constant rate of half of OpenBao's throughput, measured from each request's scheduled time:",
+            Plot("latency", "99th percentile latency"),
             open_table(rows),
         ]
     if result["footprints"]:
-        parts += ["One node at rest, and from its start until it serves:", footprints(result["footprints"])]
+        parts += ["Resource use of an idle node, and its startup time:", footprints(result["footprints"])]
     return [*parts, *promises(result)]
 
 
 def closed_table(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
-    head = ["", "CPU us", "OpenBao", "cheaper", "promised", "requests/s", "OpenBao", "faster", "p99 ms", "OpenBao"]
+    head = ["", "CPU us", "OpenBao", "CPU ratio", "target", "requests/s", "OpenBao", "speedup", "p99 ms", "OpenBao"]
     lines = [head]
     for case, row in rows:
         if case.loop != CLOSED:
@@ -94,7 +94,7 @@ def open_table(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
 
 
 def footprints(found: Sequence[dict[str, Any]]) -> Table:
-    lines = [["", "share of a core", "resident MiB", "start s"]]
+    lines = [["", "CPU, share of a core", "resident MiB", "startup s"]]
     for one in found:
         name = f"{one['peer']}, one of {one['nodes']}" if one["nodes"] > 1 else one["peer"]
         lines.append(
@@ -109,17 +109,17 @@ def footprints(found: Sequence[dict[str, Any]]) -> Table:
 def profiled(result: Result) -> list[Part]:
     names = [row["workload"] for row in result["rows"]]
     steps = list(dict.fromkeys(step for row in result["rows"] for step in row["steps_us"]))
-    lines = [["CPU us of a request", *names]]
+    lines = [["CPU us per request", *names]]
     lines += [[step, *(f"{row['steps_us'].get(step, 0):.1f}" for row in result["rows"])] for step in steps]
-    lines.append(["all", *(f"{row['cpu_us']:.0f}" for row in result["rows"])])
-    floor = [["The floor, measured in the same run", "CPU us"]]
+    lines.append(["total", *(f"{row['cpu_us']:.0f}" for row in result["rows"])])
+    floor = [["Baseline, measured in the same run", "CPU us"]]
     floor += [[one["part"], f"{one['cpu_us']:.1f}"] for one in result["floors"]]
     return [
         conditions(result),
-        "Steps in the order of a request's way. What storage and libraries take counts to the step that calls them.",
+        "The steps of a request, in order. Time in the storage layer and in libraries counts toward the calling step.",
         Plot("steps", "CPU time of each step"),
         Table(lines),
-        "What no server could leave out:",
+        "The minimum cost for any server:",
         Table(floor),
     ]
 
@@ -134,22 +134,22 @@ def parts(result: Result) -> list[Part]:
 
 
 def scaled(result: Result) -> list[Part]:
-    lines = [["", "write, CPU us", "read, CPU us", "start s", "resident MiB", "disk MiB"]]
+    lines = [["", "write, CPU us", "read, CPU us", "startup s", "resident MiB", "disk MiB"]]
     for row in result["rows"]:
         reads = ", ".join(f"{name} {cpu_us:.0f}" for name, cpu_us in row["read_cpu_us"].items())
         cells = [f"{row['start_seconds']:.1f}", f"{row['resident_mib']:,}", f"{row['disk_mib']:,}"]
         lines.append([f"{row['count']:,} {row['kind']}", f"{row['write_cpu_us']:.0f}", reads, *cells])
-    return [conditions(result), Plot("scale", "What a million costs"), Table(lines), *promises(result)]
+    return [conditions(result), Plot("scale", "Cost as the store grows"), Table(lines), *promises(result)]
 
 
 def failed_over(result: Result) -> list[Part]:
-    lines = [["three nodes", "secrets", "median ms", "longest ms", "times"]]
+    lines = [["three nodes", "secrets", "median ms", "max ms", "failovers"]]
     lines += [
         [row["peer"], f"{row['secrets']:,}", f"{row['median_ms']:.0f}", f"{row['max_ms']:.0f}", str(row["times"])]
         for row in result["rows"]
     ]
     leases = f"{result['method']['leases']:,}"
-    text = f"From SIGKILL of the active node to the first write that another one acknowledges; beside the secrets {leases} leases:"
+    text = f"Time from SIGKILL of the active node to the first acknowledged write, with {leases} leases stored:"
     return [conditions(result), text, Table(lines), *promises(result)]
 
 
@@ -158,7 +158,7 @@ def stormed(result: Result) -> list[Part]:
     lines += [
         [name, *(f"{row[of] / 1000:.2f}" for of in ("p50_us", "p99_us"))] for name, row in result["reads"].items()
     ]
-    text = f"Reads at a steady pace, alone and while {result['method']['callers']} callers log in with passwords without pause:"
+    text = f"Read latency at a constant rate, alone and while {result['method']['callers']} clients continuously log in with passwords:"
     return [conditions(result), text, Table(lines), *promises(result)]
 
 
@@ -168,9 +168,7 @@ def soaked(result: Result) -> list[Part]:
     lines = [["", "first sample", "middle", "last"]]
     lines += [[name, *(f"{rows[at][name]:g}" for at in (0, len(rows) // 2, -1))] for name in names]
     total = sum(row["requests"] for row in rows)
-    text = (
-        f"{method['minutes']:g} minutes, {total:,} requests, {sum(row['bad'] for row in rows)} of them answered badly."
-    )
+    text = f"{method['minutes']:g} minutes, {total:,} requests, {sum(row['bad'] for row in rows)} errors."
     return [conditions(result), text, Table(lines), *promises(result)]
 
 
@@ -180,12 +178,12 @@ def certified(result: Result) -> list[Part]:
 
 
 def grown(result: Result) -> list[Part]:
-    lines = [["", "measured", "at most"]]
+    lines = [["", "measured", "limit"]]
     for row in result["rows"]:
         value, bound = row["value"], row["at most"]
         shown = f"{value:,}" if isinstance(value, int) else f"{value:,.2f}"
         lines.append([row["name"], shown, f"{bound:,.2f}" if bound else ""])
-    text = f"One process without a network, with {result['method']['certificates']:,} certificates stored, and then as many revoked:"
+    text = f"One process without a network, with {result['method']['certificates']:,} stored certificates, and then with as many revoked ones:"
     return [conditions(result), text, Table(lines), *promises(result)]
 
 
@@ -199,29 +197,29 @@ def users_table(method: dict[str, Any], row: dict[str, Any]) -> Table:
     gone = [f"{row[f'{peer}_gone_seconds']:.1f}" for peer in peers[:2]]
     return Table(
         [
-            ["users of PostgreSQL", "strongroom", "OpenBao", "PostgreSQL alone"],
-            ["one is made, ms", *made],
-            [f"{method['leases']:,} are gone after their token, s", *gone, ""],
+            ["PostgreSQL users", "strongroom", "OpenBao", "PostgreSQL alone"],
+            ["create one, ms", *made],
+            [f"revoke {method['leases']:,} with their token, s", *gone, ""],
         ]
     )
 
 
 KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
-    ("compare", "Beside OpenBao", compared),
-    ("certificates", "Certificates beside OpenBao", certified),
-    ("authority", "A large authority", grown),
-    ("databases", "Short-lived users of a database", credentialed),
-    ("profile", "Where the time goes", profiled),
-    ("scale", "With a million", scaled),
-    ("failover", "When the active node dies", failed_over),
-    ("storm", "While others log in", stormed),
-    ("soak", "For a long time", soaked),
-    ("micro", "Single parts", parts),
+    ("compare", "Comparison with OpenBao", compared),
+    ("certificates", "PKI comparison with OpenBao", certified),
+    ("authority", "A large CA", grown),
+    ("databases", "Dynamic database credentials", credentialed),
+    ("profile", "CPU profile", profiled),
+    ("scale", "Scaling", scaled),
+    ("failover", "Failover", failed_over),
+    ("storm", "Reads during a login storm", stormed),
+    ("soak", "Soak test", soaked),
+    ("micro", "Microbenchmarks", parts),
 )
 
 
 def sections() -> list[Section]:
     """A section for each kind of measurement that has results, of the newest ones."""
     found = [Section(title, make(result)) for kind, title, make in KINDS if (result := newest(kind))]
-    words = [["workload", "a request"], *([one.name, one.summary] for one in EVERY.values())]
+    words = [["workload", "request"], *([one.name, one.summary] for one in EVERY.values())]
     return [*found, Section("Workloads", [Table(words)])]
