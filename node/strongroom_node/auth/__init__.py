@@ -1,1 +1,1 @@
-"""Auth methods: one folder each, listed in `registry.py`."""
+"""Auth methods: one package each, listed in `registry.py`."""

@@ -1,4 +1,4 @@
-"""The auth methods that come with a node. Modules are imported when first enabled."""
+"""The built-in auth methods. Each module is imported when the method is first enabled."""
 
 from dataclasses import replace
 from importlib import import_module
@@ -21,6 +21,6 @@ BUILTIN: Final[dict[str, str]] = {
 
 
 def load(name: str) -> EngineType:
-    """The auth method of a name. Raises KeyError for a name that is not in `BUILTIN`."""
+    """Return the auth method with this name. Raise KeyError if it is not in `BUILTIN`."""
     engine: EngineType = import_module(BUILTIN[name]).ENGINE
     return engine if engine.name == name else replace(engine, name=name)

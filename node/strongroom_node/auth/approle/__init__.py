@@ -1,4 +1,4 @@
-"""The approle auth method: programs log in with a role id, and a secret id that can be limited in every way."""
+"""The AppRole auth method: applications log in with a role ID and a secret ID limited by TTL, uses and CIDR."""
 
 from strongroom_node.auth.approle import login, role_fields, roles, secret_ids, tidy
 from strongroom_node.auth.approle.engine import AppRoleEngine

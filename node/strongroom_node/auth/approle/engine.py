@@ -1,4 +1,4 @@
-"""One approle mount: its roles, and how they are found by name and by role id."""
+"""An AppRole mount: its roles, and their lookup by name and by role ID."""
 
 from hashlib import blake2b
 from typing import Final
@@ -12,18 +12,19 @@ from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.transaction import Transaction
 
 ROLE_IDS: Final = "role-id/"
-"""`role-id/<hash of the role id>` holds the name of the role."""
+"""`role-id/<hash of the role ID>` holds the name of the role."""
 GONE: Final = "gone/"
-"""`gone/<folder>`: secret ids of a role that was deleted, for the sweep to remove."""
+"""`gone/<folder>` marks the secret IDs of a deleted role for removal by the periodic sweep."""
 
 ROLE_ID_CHARACTERS_MAX: Final = 256
-"""Failed logins are counted by role id, so that its length bounds what strangers can make the node remember."""
+"""Failed logins are counted by role ID, so this limit bounds the memory that unauthenticated clients can use."""
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A role. Its secret ids are hashed with `hash_key` and lie in `folder`, so that a role made anew inherits none.
+    """An AppRole role. Durations are in seconds; 0 means no limit.
 
-    Durations are seconds; 0 means no limit.
+    Its secret IDs are hashed with `hash_key` and stored under the prefix `folder`, so that a recreated role inherits
+    none.
     """
 
     role_id: str
@@ -37,19 +38,19 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     token: TokenParams = TokenParams()
 
     def __repr__(self) -> str:
-        """Without the key and the role id."""
+        """Omit the hash key and the role ID."""
         return f"<Role {self.token}>"
 
 
 def role_id_path(role_id: str) -> str:
-    """Where the name of a role id's role lies. A hash, as a role id may be any text."""
+    """Return the index key of a role ID. The key is a hash, because a role ID may be any string."""
     return ROLE_IDS + blake2b(role_id.encode("utf-8", "surrogatepass"), digest_size=32).hexdigest()
 
 
 def _follow(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
-    """Keep a role's place under its role id. Raises BadRequest if another role has that id.
+    """Update the role ID index for a changed role. Raise BadRequest if another role has the same ID.
 
-    Secret ids of a deleted role are dead at once, and removed by the next sweep.
+    The secret IDs of a deleted role become invalid immediately, and the next sweep deletes them.
     """
     if before is not None and after is not None and before.role_id == after.role_id:
         return
@@ -68,14 +69,14 @@ ROLES: Final = Records("role/", Role, field="role_name", on_change=_follow)
 
 
 class AppRoleEngine(Engine):
-    """An approle mount."""
+    """An AppRole mount."""
 
     def role(self, name: str) -> Role | None:
-        """A role by its lower-cased name."""
+        """Return the role with this lowercase name, or None."""
         return ROLES.get(self.view, name)
 
     def role_by_id(self, role_id: str) -> tuple[str, Role] | None:
-        """Name and role of a role id."""
+        """Return the name and the role for a role ID, or None."""
         name = None if len(role_id) > ROLE_ID_CHARACTERS_MAX else self.view.get(role_id_path(role_id))
         role = None if name is None else self.role(name.decode())
         return None if name is None or role is None else (name.decode(), role)

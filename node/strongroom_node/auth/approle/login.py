@@ -1,4 +1,4 @@
-"""Logging in with a role id and a secret id, and renewing what a login gave."""
+"""Log in with a role ID and a secret ID, and renew the resulting tokens."""
 
 from typing import Final
 
@@ -16,14 +16,14 @@ from strongroom_node.sdk.response import Response
 
 INVALID: Final = "invalid role or secret ID"
 _NO_ROLE: Final = Role(role_id="", folder="none", hash_key=bytes(32))
-"""Stands in for a role that does not exist, so that the secret id is looked up all the same."""
+"""Placeholder for an unknown role, so that the secret ID lookup still runs."""
 
 
 async def login(engine: AppRoleEngine, request: Request) -> Response | None:
-    """Check the role id, and the secret id if the role needs one.
+    """Verify the role ID, and the secret ID if the role requires one.
 
-    An unknown role and a wrong secret id give the same answer. Addresses are looked at last, so that only who has the
-    secret id learns of the rule, and before it is used up, so that nobody does that from elsewhere.
+    An unknown role and a wrong secret ID produce the same error. CIDR restrictions are checked after the secret ID, so
+    that only its holder learns of them, but before a use is consumed, so that other addresses cannot exhaust it.
     """
     role_id, secret_id = str(request.get("role_id", "")), str(request.get("secret_id", ""))
     if not role_id:
@@ -44,7 +44,7 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
 
 
 def _answer(name: str, role: Role, secret: SecretID | None, request: Request) -> Response:
-    """The token's description. Raises BadRequest or PermissionDenied for a caller at the wrong address."""
+    """Build the login response. Raise BadRequest or PermissionDenied if a CIDR restriction excludes the caller."""
     address = request.remote_address
     if secret is not None and not address_in(address, secret.bound_cidrs):
         raise BadRequest(f'source address "{address}" unauthorized through CIDR restrictions on the secret ID')
@@ -54,7 +54,7 @@ def _answer(name: str, role: Role, secret: SecretID | None, request: Request) ->
         raise PermissionDenied
     metadata, token = {"role_name": name}, role.token
     if secret is not None and secret.token_bound_cidrs:
-        # The role may have become narrower since the secret id was made.
+        # The role's CIDRs may have been narrowed since the secret ID was created.
         bound = tuple(cidr for cidr in secret.token_bound_cidrs if is_within(cidr, token.bound_cidrs))
         if not bound or not address_in(address, bound):
             raise PermissionDenied
@@ -63,7 +63,7 @@ def _answer(name: str, role: Role, secret: SecretID | None, request: Request) ->
         login=Login(
             alias=role.role_id,
             alias_metadata=metadata,
-            # A secret id's own metadata stay with the token: all secret ids of a role share its alias.
+            # A secret ID's metadata goes only to the token, because all secret IDs of a role share one alias.
             metadata=metadata if secret is None else {**secret.metadata, **metadata},
             token=token,
             records=(ROLES.folder + name,),
@@ -72,13 +72,13 @@ def _answer(name: str, role: Role, secret: SecretID | None, request: Request) ->
 
 
 def role_of_login(engine: AppRoleEngine, request: Request) -> str:
-    """The role whose id is given."""
+    """Return the name of the role that the request's role ID belongs to, or ""."""
     found = engine.role_by_id(str(request.get("role_id", "")))
     return "" if found is None else found[0]
 
 
 async def renew(engine: AppRoleEngine, request: Request) -> Response | None:
-    """Answer the renewal of a token with the role's present durations. Raises BadRequest if the role is gone."""
+    """Renew a token with the role's current TTLs. Raise BadRequest if the role no longer exists."""
     token = request.auth
     role = None if token is None else engine.role(token.meta.get("role_name", ""))
     if token is None or role is None:
@@ -87,7 +87,7 @@ async def renew(engine: AppRoleEngine, request: Request) -> Response | None:
 
 
 def alias_of_login(request: Request) -> str:
-    """The role id, which is what counts for lockout. None is as long as what is passed over here."""
+    """Return the role ID, by which user lockout counts failures. Return "" if it is too long to be valid."""
     role_id = str(request.fields.get("role_id", ""))
     return role_id if len(role_id) <= ROLE_ID_CHARACTERS_MAX else ""
 

@@ -1,4 +1,4 @@
-"""One path for each field of a role, so that a policy can let somebody change that field and nothing else."""
+"""One path per role field, so that a policy can grant access to a single field."""
 
 from typing import Any, Final
 
@@ -16,11 +16,11 @@ _NOTHING: Final[dict[str, Any]] = {
     "token_bound_cidrs": [],
     "token_policies": [],
 }
-"""What a field is after its deletion, where that is not 0."""
+"""The value that deleting a field resets it to, where that is not 0."""
 
 
 def _path(last: str, field: str, deprecated: str = "") -> Path:
-    """The path `role/<name>/<last>` of one field, which an old client may give under another name."""
+    """Declare the path `role/<name>/<last>` for one field. Older clients may use the `deprecated` field name."""
     names = [name for name in (field, deprecated) if name]
     declared: dict[str, Field] = {name: ROLE_FIELDS[name] for name in names}
 
@@ -50,7 +50,7 @@ def _path(last: str, field: str, deprecated: str = "") -> Path:
 
 
 async def read_local_secret_ids(engine: AppRoleEngine, request: Request) -> Response | None:
-    """Whether secret ids stay in this cluster."""
+    """Return whether the role's secret IDs are local to this cluster."""
     role = ROLES.find(engine, request)
     return None if role is None else Response(data={"local_secret_ids": role.local_secret_ids})
 

@@ -1,4 +1,4 @@
-"""Making, reading and changing roles."""
+"""Create, read and update AppRole roles."""
 
 from typing import Any, Final
 
@@ -13,7 +13,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 from strongroom_storage.crypto.entropy import random_base62, random_bytes, random_uuid
 
-_FOLDER_CHARACTERS: Final = 20  # 119 bits: no two roles share a folder.
+_FOLDER_CHARACTERS: Final = 20  # 119 bits, so no two roles share a storage prefix.
 
 NAME_FIELD: Final[dict[str, Field]] = {"role_name": Name("Name of the role; not case-sensitive.")}
 ROLE_ID_FIELD: Final[dict[str, Field]] = {"role_id": Text("What names the role in a login; random unless it is given.")}
@@ -30,7 +30,7 @@ ROLE_FIELDS: Final[dict[str, Field]] = {
 
 
 def describe(role: Role) -> dict[str, Any]:
-    """A role as a read shows it, without its role id."""
+    """Return a role in API format, without its role ID."""
     return {
         "bind_secret_id": role.bind_secret_id,
         "local_secret_ids": role.local_secret_ids,
@@ -42,7 +42,7 @@ def describe(role: Role) -> dict[str, Any]:
 
 
 def changed(role: Role, request: Request) -> Role:
-    """The role with what the request gives. Raises BadRequest for what cannot be, alone or together."""
+    """Return the role updated with the request's fields. Raise BadRequest for invalid values or combinations."""
     cidrs = request.fields.get("secret_id_bound_cidrs", request.fields.get("bound_cidr_list"))
     blocks = role.secret_id_bound_cidrs if cidrs is None else parse_blocks(cidrs)
     role = updated(role, request, secret_id_bound_cidrs=blocks, token=parse_token_params(request, role.token))
@@ -56,7 +56,6 @@ def changed(role: Role, request: Request) -> Role:
 
 
 def _wanted(before: Role | None, request: Request) -> Role:
-    """The role that is made or changed."""
     if before is None:
         before = Role(
             role_id=random_uuid(),
@@ -70,26 +69,26 @@ def _wanted(before: Role | None, request: Request) -> Role:
 
 
 def _present(before: Role | None, request: Request) -> Role:
-    """The role that is changed. Raises UnsupportedPath if there is none."""
+    """Return the updated role. Raise UnsupportedPath if the role does not exist."""
     if before is None:
         raise UnsupportedPath
     return changed(before, request)
 
 
 async def update(engine: AppRoleEngine, request: Request) -> Response | None:
-    """Change a role that exists."""
+    """Update an existing role."""
     await ROLES.change(engine, request, _present)
     return None
 
 
 async def read_role_id(engine: AppRoleEngine, request: Request) -> Response | None:
-    """What names the role in a login."""
+    """Return the role's role ID."""
     role = ROLES.find(engine, request)
     return None if role is None else Response(data={"role_id": role.role_id})
 
 
 async def write_role_id(engine: AppRoleEngine, request: Request) -> Response | None:
-    """Give the role another id; the old one is dead at once."""
+    """Set the role's role ID. The previous one becomes invalid immediately."""
     if not request.get("role_id"):
         raise BadRequest("missing role_id")
     return await update(engine, request)

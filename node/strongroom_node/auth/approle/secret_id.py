@@ -1,7 +1,7 @@
-"""Secret ids as they are stored: found by a keyed hash, listed by accessor, ended by an index ordered by time.
+"""Storage of secret IDs: looked up by keyed hash, listed by accessor, and expired through a time-ordered index.
 
-Below the mount: `secret-id/<folder>/<hash>` holds the record, `accessor/<folder>/<accessor>` the hash, and
-`due/<milliseconds, 16 hexadecimal digits>/<folder>/<hash>` nothing, for those that expire.
+Within the mount, `secret-id/<folder>/<hash>` holds the record and `accessor/<folder>/<accessor>` holds the hash. Secret
+IDs that expire also have an empty entry at `due/<milliseconds, 16 hexadecimal digits>/<folder>/<hash>`.
 """
 
 import math
@@ -19,9 +19,9 @@ DUE: Final = "due/"
 
 
 class SecretID(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is known of a secret id, which is not the secret id. Times are Unix seconds, durations seconds.
+    """The properties of a secret ID, without the secret ID itself. Times are Unix seconds, durations are seconds.
 
-    `expires` 0 means never, `uses_left` 0 any number.
+    An `expires` of 0 means no expiry, and a `uses_left` of 0 means unlimited uses.
     """
 
     accessor: str
@@ -35,34 +35,33 @@ class SecretID(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     token_bound_cidrs: tuple[str, ...] = ()
 
     def is_alive(self, now: float) -> bool:
-        """Whether it may still be used, uses aside."""
+        """Return whether the secret ID is unexpired. Remaining uses are not checked."""
         return not self.expires or now < self.expires
 
 
 def key_of(role: Role, secret_id: str) -> str:
-    """Where a secret id is stored: its role's folder, and keyed BLAKE2b-256 (RFC 7693, section 2.9).
+    """Return a secret ID's storage key: its role's prefix and its keyed BLAKE2b-256 (RFC 7693, section 2.9).
 
-    Whoever reads the store finds no secret id in it, and the time that a look-up takes tells nothing of how near a
-    guess was.
+    Reading the store therefore reveals no secret IDs, and the timing of a lookup does not show how close a guess was.
     """
     text = secret_id.encode("utf-8", "surrogatepass")
     return f"{role.folder}/{blake2b(text, key=role.hash_key, digest_size=32).hexdigest()}"
 
 
 def find(engine: AppRoleEngine, key: str) -> SecretID | None:
-    """The living secret id under a key."""
+    """Return the unexpired secret ID record with this key, or None."""
     found = engine.view.get_checked(SECRET_IDS + key, decode)
     return found if found is not None and found.is_alive(engine.system.now()) else None
 
 
 def find_in(tx: Transaction, key: str, now: float) -> SecretID | None:
-    """The living secret id under a key, as a transaction sees it."""
+    """Return the unexpired secret ID record with this key, as the transaction sees it."""
     found = tx.get_checked(SECRET_IDS + key, decode)
     return found if found is not None and found.is_alive(now) else None
 
 
 def key_of_accessor(engine: AppRoleEngine, role: Role, accessor: str) -> str | None:
-    """The key of the secret id that has this accessor."""
+    """Return the storage key of the secret ID with this accessor, or None."""
     if not accessor or "/" in accessor:
         return None
     digest = engine.view.get(f"{ACCESSORS}{role.folder}/{accessor}")
@@ -70,7 +69,7 @@ def key_of_accessor(engine: AppRoleEngine, role: Role, accessor: str) -> str | N
 
 
 def put_new(tx: Transaction, key: str, secret: SecretID) -> None:
-    """Write a secret id with its accessor and its place in the index."""
+    """Write a secret ID record with its accessor and expiry index entries."""
     folder, _, digest = key.partition("/")
     tx.put(SECRET_IDS + key, encode(secret))
     tx.put(f"{ACCESSORS}{folder}/{secret.accessor}", digest.encode())
@@ -79,7 +78,7 @@ def put_new(tx: Transaction, key: str, secret: SecretID) -> None:
 
 
 def remove(tx: Transaction, key: str) -> None:
-    """Delete a secret id and all that leads to it; not an error if it is absent."""
+    """Delete a secret ID record and its index entries, if it exists."""
     secret = tx.get_checked(SECRET_IDS + key, decode)
     if secret is None:
         return
@@ -90,7 +89,7 @@ def remove(tx: Transaction, key: str) -> None:
 
 
 async def use(engine: AppRoleEngine, key: str) -> bool:
-    """Count one use; False if there is none left. Of many that try at once only as many succeed as there are uses."""
+    """Consume one use, or return False if none is left. Concurrent logins cannot exceed the use limit."""
     now = engine.system.now()
     with engine.view.transaction() as tx:
         secret = find_in(tx, key, now)
@@ -106,12 +105,12 @@ async def use(engine: AppRoleEngine, key: str) -> bool:
 
 
 def due_key(at: float, key: str) -> str:
-    """The place below `due/`. Times are rounded up, so that nothing is removed before its end."""
+    """Return the index key under `due/`. The time is rounded up, so that nothing is deleted before it expires."""
     return f"{math.ceil(at * 1000):016x}/{key}"
 
 
 def parse_due(place: str) -> tuple[float, str]:
-    """Time and key of a place below `due/`."""
+    """Split an index key under `due/` into the expiry time and the secret ID's key."""
     at, _, key = place.partition("/")
     return int(at, 16) / 1000, key
 

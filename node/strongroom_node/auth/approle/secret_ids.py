@@ -1,4 +1,4 @@
-"""Giving out secret ids, looking at them and taking them back, by themselves or by accessor."""
+"""Issue, look up and destroy secret IDs, by value or by accessor."""
 
 from typing import Any, Final
 
@@ -25,18 +25,18 @@ from strongroom_storage.crypto.entropy import random_uuid
 
 SECRET_ID_CHARACTERS_MAX: Final = 4096
 METADATA_CHARACTERS_MAX: Final = 4096
-"""Metadata is copied into every token that the secret id gives."""
+"""The metadata is copied into every token issued for the secret ID."""
 
 _NEVER: Final = "0001-01-01T00:00:00Z"
 
 
 async def generate(engine: AppRoleEngine, request: Request) -> Response | None:
-    """A new random secret id."""
+    """Issue a random secret ID."""
     return await _make(engine, request, random_uuid())
 
 
 async def assign(engine: AppRoleEngine, request: Request) -> Response | None:
-    """A new secret id that the caller has chosen."""
+    """Register a custom secret ID that the caller provides."""
     secret_id = str(request.get("secret_id", ""))
     if not secret_id:
         raise BadRequest("missing secret_id")
@@ -55,7 +55,7 @@ async def _make(engine: AppRoleEngine, request: Request, secret_id: str) -> Resp
         key = key_of(role, secret_id)
         if find_in(tx, key, now) is not None:
             raise BadRequest("failed to store secret_id: SecretID is already registered")
-        remove(tx, key)  # one that has expired and was not swept yet
+        remove(tx, key)  # an expired record may not have been swept yet
         put_new(tx, key, secret)
     await tx.commit()
     data = {
@@ -68,7 +68,7 @@ async def _make(engine: AppRoleEngine, request: Request, secret_id: str) -> Resp
 
 
 def _wished(role: Role, request: Request, now: float, ttl_max: float) -> SecretID:
-    """What the request asks for, within what the role allows. Raises BadRequest."""
+    """Build the secret ID record from the request. Raise BadRequest if it exceeds the role's limits."""
     if not role.bind_secret_id:
         raise BadRequest("bind_secret_id is not set on the role")
     uses, ttl = request.get("num_uses", role.secret_id_num_uses), request.get("ttl", role.secret_id_ttl)
@@ -104,25 +104,25 @@ def _blocks(request: Request, field: str, of_role: tuple[str, ...]) -> tuple[str
 
 
 async def list_accessors(engine: AppRoleEngine, request: Request) -> Response | None:
-    """Accessors of a role's secret ids."""
+    """List the accessors of a role's secret IDs."""
     folder = f"{ACCESSORS}{_role(engine, request).folder}/"
     return listing(engine.view.list_page(folder, *request.page))
 
 
 async def look_up(engine: AppRoleEngine, request: Request) -> Response | None:
-    """What is known of a secret id; nothing if there is none."""
+    """Return the properties of a secret ID, or no response if it does not exist."""
     secret = find(engine, _named(engine, request))
     return None if secret is None else Response(data=_describe(secret))
 
 
 async def destroy(engine: AppRoleEngine, request: Request) -> Response | None:
-    """End a secret id."""
+    """Destroy a secret ID."""
     await _end(engine, request, _named(engine, request))
     return None
 
 
 async def look_up_accessor(engine: AppRoleEngine, request: Request) -> Response | None:
-    """What is known of the secret id with this accessor. Raises NotFound."""
+    """Return the properties of the secret ID with this accessor. Raise NotFound if there is none."""
     secret = find(engine, _accessed(engine, request))
     if secret is None:
         raise NotFound(_NO_ACCESSOR)
@@ -130,15 +130,15 @@ async def look_up_accessor(engine: AppRoleEngine, request: Request) -> Response 
 
 
 async def destroy_accessor(engine: AppRoleEngine, request: Request) -> Response | None:
-    """End the secret id with this accessor. Raises NotFound."""
+    """Destroy the secret ID with this accessor. Raise NotFound if there is none."""
     await _end(engine, request, _accessed(engine, request))
     return None
 
 
 async def _end(engine: AppRoleEngine, request: Request, key: str) -> None:
-    """Remove a secret id, and write its role anew: that ends logins which wait for their second factor.
+    """Delete a secret ID and rewrite its role, which invalidates logins that are waiting for MFA.
 
-    They cannot rest on the secret id itself, which also goes with its last use.
+    Those logins cannot depend on the secret ID's own record, because its last use also deletes it.
     """
     name = ROLES.key(request)
     with engine.view.transaction() as tx:
@@ -161,7 +161,7 @@ def _role(engine: AppRoleEngine, request: Request) -> Role:
 
 
 def _named(engine: AppRoleEngine, request: Request) -> str:
-    """The key of the secret id that the request gives. Raises BadRequest."""
+    """Return the storage key of the request's secret ID. Raise BadRequest if it is missing or the role is unknown."""
     secret_id = str(request.get("secret_id", ""))
     if not secret_id:
         raise BadRequest("missing secret_id")
@@ -169,7 +169,7 @@ def _named(engine: AppRoleEngine, request: Request) -> str:
 
 
 def _accessed(engine: AppRoleEngine, request: Request) -> str:
-    """The key of the secret id whose accessor the request gives. Raises BadRequest or NotFound."""
+    """Return the storage key of the secret ID with the request's accessor. Raise BadRequest or NotFound."""
     accessor = str(request.get("secret_id_accessor", ""))
     if not accessor:
         raise BadRequest("missing secret_id_accessor")

@@ -1,4 +1,4 @@
-"""Deletes expired secret ids, found by the index ordered by time, and those of deleted roles."""
+"""Delete expired secret IDs, using the time-ordered index, and the secret IDs of deleted roles."""
 
 from typing import Final
 
@@ -9,19 +9,19 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 PAGE: Final = 256
-"""Secret ids that are removed in one transaction: some milliseconds of work."""
+"""Number of secret IDs deleted in one transaction; a few milliseconds of work."""
 PAGES_MAX: Final = 64
-"""Transactions of one request to tidy up; the sweep of every minute does the rest."""
+"""Maximum number of transactions per tidy request. The sweep, which runs every minute, deletes the rest."""
 
 
 async def sweep(engine: AppRoleEngine) -> None:
-    """Remove everything that has ended."""
+    """Delete all expired secret IDs and those of deleted roles."""
     while await _sweep_page(engine):
         pass
 
 
 async def _sweep_page(engine: AppRoleEngine) -> bool:
-    """Remove up to a page of what has ended; False once nothing is left."""
+    """Delete up to one page of obsolete secret IDs. Return False if there were none."""
     now = engine.system.now()
     due = [place for place in engine.view.walk(DUE, limit=PAGE) if parse_due(place)[0] <= now]
     gone = engine.view.list_page(GONE, limit=1)
@@ -39,8 +39,8 @@ async def _sweep_page(engine: AppRoleEngine) -> bool:
     return True
 
 
-async def tidy(engine: AppRoleEngine, request: Request) -> Response:  # noqa: ARG001  -- the shape of a handler
-    """Remove what has ended now rather than within a minute."""
+async def tidy(engine: AppRoleEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
+    """Delete obsolete secret IDs now instead of waiting for the next sweep."""
     for _ in range(PAGES_MAX):
         if not await _sweep_page(engine):
             break

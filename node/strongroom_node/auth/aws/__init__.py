@@ -1,4 +1,4 @@
-"""The aws auth method: principals of IAM, and EC2 instances, prove who they are with what AWS signed or confirms."""
+"""The AWS auth method: IAM principals and EC2 instances log in with proof that AWS signed or verifies."""
 
 from strongroom_node.auth.aws import config, documents, lists, login, roles, tags
 from strongroom_node.auth.aws.engine import AWSEngine

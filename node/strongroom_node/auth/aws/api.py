@@ -1,4 +1,4 @@
-"""Calls the AWS API with the operator's credentials: IAM principals, EC2 instances, roles in other accounts."""
+"""Call the AWS API with the operator's credentials: IAM principals, EC2 instances and cross-account roles."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ from strongroom_node.sdk.errors import PermissionDenied
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """An EC2 instance as AWS describes it; `""` for what it has not."""
+    """An EC2 instance as AWS describes it. Missing attributes are empty strings."""
 
     id: str
     state: str
@@ -27,23 +27,23 @@ class Instance:
 
 
 class AWSAccount(AWS):
-    """Who and what there is in an account. Make it with `connect`."""
+    """A client for the principals and instances of one AWS account. Create it with `connect`."""
 
     def __init__(self, engine: AWSEngine, keys: AWSKeys) -> None:
-        """Keep the keys of one account."""
+        """Use the credentials for one account."""
         self._client = engine.client()
         super().__init__(keys, engine.system.now, max_retries=self._client.max_retries)
 
     async def _ask_iam(self, principal: Principal, action: str, parameter: str) -> ET.Element:
-        """One question about a principal, by its name."""
+        """Call an IAM action, passing the principal's name as `parameter`."""
         partition = partition_named(principal.partition)
         url = self._client.iam_endpoint or f"https://{partition.iam_host}"
         return await self.ask("iam", url, partition.iam_region, action, **{parameter: principal.name})
 
     async def full_arn(self, principal: Principal) -> tuple[str, str]:
-        """The ARN with its path, and AWS' own id, which no later principal of the same name has.
+        """Return a principal's ARN including its path, and its unique ID, which a recreated principal does not share.
 
-        Raises AWSRefused if AWS knows no such principal in that account.
+        Raises AWSRefused if the principal does not exist in that account.
         """
         kind = {"user": "User", "role": "Role", "instance-profile": "InstanceProfile"}[principal.kind]
         root = await self._ask_iam(principal, f"Get{kind}", f"{kind}Name")
@@ -53,15 +53,16 @@ class AWSAccount(AWS):
         return arn, unique_id
 
     async def role_of_profile(self, profile: Principal) -> str:
-        """The ARN of the one role that an instance profile has."""
+        """Return the ARN of an instance profile's role, or "" if it has none in the profile's account."""
         root = await self._ask_iam(profile, "GetInstanceProfile", "InstanceProfileName")
         arn = root.findtext(".//{*}Roles/{*}member/{*}Arn", "")
         return arn if arn.split(":")[4:5] == [profile.account] else ""
 
     async def instance(self, instance_id: str, region: str, account: str) -> Instance:
-        """A running instance of an account. Raises PermissionDenied if there is none.
+        """Return a running instance of the account. Raise PermissionDenied if there is none.
 
-        The owner counts: who may name any instance, and comes from another account, must not speak for one of ours.
+        The owner is checked so that a caller from another account, who can name any instance, cannot impersonate one of
+        ours.
         """
         url = self._client.endpoint or f"https://{address_of('ec2', region)}"
         try:
@@ -78,7 +79,7 @@ class AWSAccount(AWS):
         return found
 
     async def take_on(self, role: str, external_id: str) -> AWSKeys:
-        """Keys of a role, good for an hour."""
+        """Assume a role and return its temporary credentials, which are valid for an hour."""
         more = {"ExternalId": external_id} if external_id else {}
         root = await self.ask(
             "sts",
@@ -93,7 +94,7 @@ class AWSAccount(AWS):
 
 
 async def connect(engine: AWSEngine, account: str) -> AWSAccount:
-    """AWS for questions about an account: with the own keys, or with those of the role that `config/sts` names."""
+    """Return a client for an account, with the mount's credentials or those of the role in `config/sts`."""
     client = engine.client()
     keys = AWSKeys(client.access_key, client.secret_key) if client.access_key else await keys_of_node(engine.system)
     aws, other = AWSAccount(engine, keys), engine.account(account)

@@ -1,4 +1,4 @@
-"""Names of AWS principals, and which of them a role binds.
+"""Parse the ARNs of AWS principals and match them against a role's bindings.
 
 Source: https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_identifiers.html
 """
@@ -16,7 +16,7 @@ _BOUND: Final = re.compile(r"arn:aws[a-z-]*:(iam|sts)::\d{12}:[!-~]*")
 
 @dataclass(frozen=True, slots=True)
 class Principal:
-    """A user, role or instance profile; `session` is the name of the session in which a role was taken on."""
+    """An IAM user, role or instance profile. `session` is the session name of an assumed role."""
 
     partition: str
     account: str
@@ -26,12 +26,12 @@ class Principal:
 
     @property
     def canonical(self) -> str:
-        """The ARN without path, in the form that every way of naming the principal has in common."""
+        """Return the canonical ARN, which has no path and is the same for every ARN form of the principal."""
         return f"arn:{self.partition}:iam::{self.account}:{self.kind}/{self.name}"
 
 
 def parse_arn(arn: str) -> Principal:
-    """What an ARN names. Raises ValueError for others than users, roles and instance profiles, as an account's root."""
+    """Parse the ARN of a user, role or instance profile. Raise ValueError for any other, such as an account root."""
     found = _ARN.fullmatch(arn)
     if found is None:
         raise ValueError("not the ARN of a user, role or instance profile")
@@ -46,23 +46,23 @@ def parse_arn(arn: str) -> Principal:
 
 
 def is_wildcard(bound: str) -> bool:
-    """Only a star at the end stands for more: within paths of ARNs it is a letter like others."""
+    """Return whether a bound ARN ends in `*`. Anywhere else in an ARN, `*` is a literal character."""
     return bound.endswith("*")
 
 
 def is_bound(arn: str, bounds: tuple[str, ...]) -> bool:
-    """Whether a full ARN, with its path, is one of those named, or begins like one with a star at its end."""
+    """Return whether a full ARN, including its path, matches one of the bound ARNs exactly or by trailing wildcard."""
     return any(arn.startswith(bound[:-1]) if is_wildcard(bound) else arn == bound for bound in bounds)
 
 
 def is_bound_anyway(principal: Principal, wildcards: tuple[str, ...]) -> bool:
-    """Whether one of the bounds with a star fits a principal whatever its path is."""
+    """Return whether one of the wildcard ARNs matches the principal regardless of its path."""
     before_path = principal.canonical.partition("/")[0] + "/"
     return any(before_path.startswith(bound[:-1]) for bound in wildcards)
 
 
 def check_bound(bound: str) -> None:
-    """Raise ValueError for a bound that could never fit, or that fits principals of every account there is."""
+    """Raise ValueError for a bound ARN that can never match, or that matches principals of any account."""
     if not is_wildcard(bound):
         if parse_arn(bound).session:
             raise ValueError("bind the role, of which others may begin sessions too")

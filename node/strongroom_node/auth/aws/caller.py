@@ -1,8 +1,7 @@
-"""Verifies a caller by a request to AWS that the caller has signed and this node sends.
+"""Verify a caller through a GetCallerIdentity request that the caller signs and this node sends to STS.
 
-Whoever may choose what we send could make AWS, or whatever else answers, say anything. So nothing of it is sent but one
-fixed question, with the headers that the signature covers, to the address of the configuration.
-
+A caller who controlled that request could make AWS, or another server, return any response. The node therefore sends
+only this one action, with the signed headers, to the configured endpoint.
 Source: https://docs.aws.amazon.com/STS/latest/APIReference/API_GetCallerIdentity.html
 """
 
@@ -23,10 +22,10 @@ from strongroom_node.sdk.errors import BadRequest
 SERVER_ID: Final = "x-vault-aws-iam-server-id"
 STS: Final = "https://sts.amazonaws.com"
 INPUT_CHARACTERS_MAX: Final = 1 << 15
-"""Session tokens are the longest part, and have some thousands."""
+"""The longest input is a session token, at a few thousand characters."""
 HEADERS_CHARACTERS_MAX: Final = 2 * INPUT_CHARACTERS_MAX
 HEADERS_MAX: Final = 100
-"""Clients send some ten."""
+"""Clients send about ten."""
 
 _Headers = dict[str, str | list[str]]
 
@@ -56,7 +55,7 @@ _AUTHORIZATION: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class SignedRequest:
-    """What is sent to AWS, and where."""
+    """A validated request for STS, and its target URL."""
 
     url: str
     headers: dict[str, str] = field(repr=False)
@@ -64,7 +63,7 @@ class SignedRequest:
 
 
 def read_request(fields: dict[str, Any], client: Client) -> SignedRequest:
-    """The caller's request as it may be sent on. Raises BadRequest for one that is more, or less, than it must be."""
+    """Validate the caller's signed request for forwarding. Raise BadRequest for any missing or unexpected part."""
     if fields["iam_http_request_method"] != "POST":
         raise BadRequest("invalid iam_http_request_method; currently only 'POST' is supported")
     url, body = _decoded(fields, "iam_request_url"), _decoded(fields, "iam_request_body")
@@ -84,7 +83,7 @@ def read_request(fields: dict[str, Any], client: Client) -> SignedRequest:
     for name in names:
         if name not in allowed:
             raise BadRequest(f"invalid request header: {name[:64]}")
-        if name != "content-length":  # it follows from the body
+        if name != "content-length":  # computed from the body
             sent[name] = host if name == "host" else headers.get(name, "")
     if not sent["content-type"].startswith(FORM.partition(";")[0]):
         raise BadRequest("the request's Content-Type must be that of a form")
@@ -99,7 +98,7 @@ def _decoded(fields: dict[str, Any], name: str) -> bytes:
 
 
 def _read_headers(given: Any) -> dict[str, str]:
-    """Headers by lower-case name. One that is there twice is refused: who reads them next could take the other one."""
+    """Parse the headers, keyed by lowercase name. Reject duplicates, because STS might use the other value."""
     if isinstance(given, str) and len(given) > HEADERS_CHARACTERS_MAX:
         raise BadRequest(f"iam_request_headers is longer than {HEADERS_CHARACTERS_MAX} characters")
     try:
@@ -123,7 +122,7 @@ def _read_headers(given: Any) -> dict[str, str]:
 
 
 def _check_server_id(headers: dict[str, str], signed: list[str], wanted: str) -> None:
-    """A request that was signed for another server, or for any, is no proof here. Raises BadRequest."""
+    """Raise BadRequest unless the request was signed for this server, so that one for another cannot be replayed."""
     if SERVER_ID not in headers:
         raise BadRequest(
             'error validating X-Vault-AWS-IAM-Server-ID header: missing header "X-Vault-AWS-IAM-Server-ID"'
@@ -135,7 +134,7 @@ def _check_server_id(headers: dict[str, str], signed: list[str], wanted: str) ->
 
 
 def _target(client: Client, region: str) -> str:
-    """Where the request goes. The caller chooses no more than the region, and only if the operator lets them."""
+    """Return the STS endpoint. The caller can choose only the region, and only if the operator allows that."""
     if client.sts_endpoint:
         return endpoint_url(client.sts_endpoint)
     if client.use_sts_region_from_client:
@@ -144,7 +143,7 @@ def _target(client: Client, region: str) -> str:
 
 
 def _host_of(url: bytes, headers: dict[str, str], target: str) -> str:
-    """The host for which the request was signed: that of STS, or the configured one. Raises BadRequest."""
+    """Return the host that the request was signed for. Raise BadRequest unless it is STS or the configured host."""
     try:
         parts = urlsplit(url.decode("ascii"))
     except ValueError as error:

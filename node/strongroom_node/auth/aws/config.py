@@ -32,20 +32,20 @@ _METADATA: Final = {
 
 
 def _describe_client(client: Client) -> dict[str, Any]:
-    """The configuration, without the secret key."""
+    """Return the client configuration without the secret key."""
     settings = {name: value for name, value in msgspec.structs.asdict(client).items() if name != "secret_key"}
     return settings | ENTERPRISE_DEFAULTS
 
 
 def _changed_client(before: Client | None, request: Request) -> Client:
-    """The configuration with what is given. Raises BadRequest."""
+    """Return the client configuration updated with the request's fields. Raise BadRequest for an invalid endpoint."""
     for name in ("endpoint", "iam_endpoint", "sts_endpoint"):
         check_endpoint(name, request.get(name, ""))
     return updated(before or Client(), request)
 
 
 def _changed_identity(before: Identity | None, request: Request) -> Identity:
-    """The settings with what is given; `default` stands for the metadata of the beginning. Raises BadRequest."""
+    """Return the updated identity settings, or raise BadRequest. The value `default` resets a metadata list."""
     unset = {name: getattr(Identity(), name) for name in _METADATA if request.fields.get(name) == ["default"]}
     identity = updated(before or Identity(), request, **unset)
     for name, choices in _ALIASES.items():
@@ -58,7 +58,7 @@ def _changed_identity(before: Identity | None, request: Request) -> Identity:
 
 
 def _wanted_account(_before: Account | None, request: Request) -> Account:
-    """The role that speaks for an account. Raises BadRequest."""
+    """Build an account's STS role setting from the request. Raise BadRequest for an invalid ARN."""
     role = request.get("sts_role", "")
     try:
         parse_arn(role)

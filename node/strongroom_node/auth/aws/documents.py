@@ -1,4 +1,4 @@
-"""Identity documents of EC2 instances, and the certificates that vouch for them.
+"""EC2 instance identity documents, and the certificates that verify them.
 
 Source: https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/instance-identity-documents.html
 """
@@ -24,7 +24,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction
 
 CERTIFICATES_MAX: Final = 128
-"""AWS has one of each kind for a region; each may be tried at a login."""
+"""AWS has one certificate of each type per region. A login may try all of them."""
 INPUT_CHARACTERS_MAX: Final = 1 << 15
 
 PKCS7: Final = "pkcs7"
@@ -49,11 +49,11 @@ vSeDCOUMYQR7R9LINYwouHIziqQYMAkGByqGSM44BAMDLwAwLAIUWXBlk40xTwSw
 7HX32MxXYruse9ACFBNGmdX2ZBrVNGrN9N2f6ROk0k9K
 -----END CERTIFICATE-----
 """
-"""AWS' DSA certificate for its older commercial regions, good until 2038. Others are configured."""
+"""AWS's DSA certificate for its older commercial regions, valid until 2038. Others must be configured."""
 
 
 class Certificate(msgspec.Struct, frozen=True, kw_only=True):
-    """A certificate, and which of AWS' two forms of documents it vouches for."""
+    """An AWS certificate, and which of the two document formats it verifies."""
 
     pem: str
     type: str
@@ -68,24 +68,24 @@ CERTIFICATES: Final = Records("certificate/", Certificate, field="cert_name", on
 
 
 class Document(msgspec.Struct, frozen=True, rename="camel"):
-    """What an instance's identity document tells."""
+    """The contents of an instance identity document."""
 
     instance_id: str
     image_id: str
     account_id: str
     region: str
     pending_time: str
-    """When the instance was last started, in UTC, so that texts compare like times."""
+    """The instance's last start time, in a fixed UTC format so that the strings sort chronologically."""
 
     def __post_init__(self) -> None:
-        """AWS signs no others; but these go into URLs and paths."""
+        """Validate the values. AWS signs only valid ones, but they are used in URLs and paths."""
         fits = re.fullmatch(r"i-[0-9a-f]{8,32}", self.instance_id) and re.fullmatch(r"[a-z0-9-]{1,32}", self.region)
         if not fits or re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", self.pending_time) is None:
             raise ValueError("not an identity document")
 
 
 def read_document(engine: AWSEngine, fields: dict[str, Any]) -> Document:
-    """The document that a login brings, if AWS signed it. Raises BadRequest or PermissionDenied."""
+    """Return the login's identity document after verifying its signature. Raise BadRequest or PermissionDenied."""
     try:
         given = {
             name: decode_base64(fields.get(name, "")[:INPUT_CHARACTERS_MAX]) for name in (PKCS7, PLAIN, "signature")
@@ -112,12 +112,12 @@ def _trusted(engine: AWSEngine, kind: str) -> list[x509.Certificate]:
 
 @lru_cache(maxsize=256)
 def load(pem: str) -> x509.Certificate:
-    """The certificate in PEM. Raises UNREADABLE."""
+    """Parse a PEM certificate. Raise one of the UNREADABLE errors if it is invalid."""
     return x509.load_pem_x509_certificate(pem.encode())
 
 
 def _wanted(_before: Certificate | None, request: Request) -> Certificate:
-    """A certificate that is trusted from now on. Raises BadRequest."""
+    """Build a trusted certificate record from the request. Raise BadRequest if it is invalid."""
     kind = request.get("type", PKCS7)
     if kind not in {PKCS7, PLAIN}:
         raise BadRequest(f"type must be {PKCS7} or {PLAIN}")

@@ -1,4 +1,4 @@
-"""Logging in as an EC2 instance: AWS signed who it is, and a nonce says that it is the same program as before."""
+"""EC2 login: a document signed by AWS identifies the instance, and a nonce identifies the returning client."""
 
 import hmac
 from typing import Any, Final
@@ -22,7 +22,7 @@ NONCE_CHARACTERS_MAX: Final = 128
 
 
 async def login(engine: AWSEngine, request: Request) -> Response:
-    """Check the document, then the instance as AWS describes it now, then whether it may log in again."""
+    """Verify the identity document, then the instance's current state in AWS, then the reauthentication rules."""
     document = read_document(engine, request.fields)
     name = request.get("role", "") or document.image_id
     role = engine.role(name)
@@ -58,15 +58,16 @@ async def login(engine: AWSEngine, request: Request) -> Response:
 
 
 def _longest(engine: AWSEngine, role: Role, max_ttl: float) -> float:
-    """For how long a login or renewal keeps an instance on the list: no token lives longer without another one."""
+    """Return how long a login or renewal keeps an instance on the access list: the longest possible token TTL."""
     return max(role.token.max_ttl, max_ttl, engine.system.max_lease_ttl())
 
 
 def admit(before: Entry | None, document: Document, nonce: str, role: Role, tag: Tag) -> Entry:
-    """What to remember of an instance that may log in. Raises PermissionDenied for one that may not.
+    """Return the access list entry for an instance, or raise PermissionDenied if it may not log in.
 
-    An empty nonce asks that the instance never log in again. A new nonce is taken only after the instance was stopped
-    and started, where the role allows it: whoever can read the document from another process cannot log in with it.
+    An empty nonce disables reauthentication for the instance. A new nonce is accepted only after the instance was
+    stopped and started, and only if the role allows migration. This keeps another process that can read the document
+    from logging in with it.
     """
     once = role.disallow_reauthentication or tag.once or not nonce
     if before is None:
@@ -115,13 +116,16 @@ def _login(
 
 
 def _shortened(token: TokenParams, max_ttl: float) -> TokenParams:
-    """The same, but no longer than a tag allows; 0 is no limit."""
+    """Cap the token's max TTL at that of the role tag; 0 means no limit."""
     shorter = min(token.max_ttl, max_ttl) if token.max_ttl and max_ttl else token.max_ttl or max_ttl
     return msgspec.structs.replace(token, max_ttl=shorter)
 
 
 async def renew(engine: AWSEngine, request: Request, role: Role, known: dict[str, Any]) -> Response:
-    """Answer a renewal while the instance runs, and is on the list, where it stays. Raises PermissionDenied."""
+    """Renew a token and extend the instance's access list entry.
+
+    Raises PermissionDenied unless the instance is still running and on the access list.
+    """
     if request.auth is None:
         raise PermissionDenied
     _listed(engine.view, known["instance_id"])
@@ -137,7 +141,7 @@ async def renew(engine: AWSEngine, request: Request, role: Role, known: dict[str
 
 
 def _listed(source: Any, instance_id: str) -> Entry:
-    """What the list has of an instance, as a view or a transaction sees it. Raises PermissionDenied."""
+    """Return an instance's access list entry from a view or transaction. Raise PermissionDenied if it has none."""
     entry = entry_of(source, INSTANCES, instance_id)
     if entry is None:
         raise PermissionDenied("failed to renew entry: the instance was taken off the access list")

@@ -1,4 +1,4 @@
-"""One aws mount, and what it keeps."""
+"""An aws mount and its stored records."""
 
 import re
 from typing import Final
@@ -19,7 +19,7 @@ INSTANCE: Final = "ec2_instance"
 
 
 class Client(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How AWS is asked. Addresses are "" for AWS' own."""
+    """Credentials and endpoints for calls to AWS. An empty endpoint selects the AWS default."""
 
     access_key: str = ""
     secret_key: str = ""
@@ -33,12 +33,12 @@ class Client(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     max_retries: int = -1
 
     def __repr__(self) -> str:
-        """Without the secret key."""
+        """Omit the secret key."""
         return f"<Client {self.access_key}>"
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What entities know a caller by, and what tokens tell of it."""
+    """Which attribute of a caller becomes the entity alias, and which become metadata."""
 
     iam_alias: str = "role_id"
     iam_metadata: tuple[str, ...] = ("account_id", "auth_type")
@@ -47,14 +47,17 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The role to take on for questions about another AWS account."""
+    """The role to assume for API calls about another AWS account."""
 
     sts_role: str
     external_id: str = ""
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Who may log in, and with what. `bounds` are those of instances, by parameter; `principal_ids` AWS' own ids."""
+    """A role: who may log in, and with which token parameters.
+
+    `bounds` holds the instance constraints by parameter name, and `principal_ids` holds AWS unique IDs.
+    """
 
     auth_type: str
     role_id: str
@@ -71,7 +74,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     token: TokenParams = TokenParams()
 
     def __repr__(self) -> str:
-        """Without the key of its tags."""
+        """Omit the HMAC key for role tags."""
         return f"<Role {self.role_id}>"
 
 
@@ -79,7 +82,7 @@ _ACCOUNT: Final = re.compile(r"\d{12}", re.ASCII)
 
 
 def _account_number(text: str) -> str:
-    """The same number. Raises UnsupportedPath for what is no AWS account."""
+    """Return the account number unchanged. Raise UnsupportedPath if it is not a valid AWS account number."""
     if _ACCOUNT.fullmatch(text) is None:
         raise UnsupportedPath
     return text
@@ -105,17 +108,17 @@ class AWSEngine(RootKeyEngine):
         return await aws.ask(service, endpoint or default_url, region, action, **parameters)
 
     def client(self) -> Client:
-        """How AWS is asked; the defaults if nobody said."""
+        """Return the client configuration, or the defaults if none is stored."""
         return CLIENT.get(self.view) or Client()
 
     def identity(self) -> Identity:
-        """What entities and tokens get to know."""
+        """Return the identity configuration, or the defaults if none is stored."""
         return IDENTITY.get(self.view) or Identity()
 
     def account(self, number: str) -> Account | None:
-        """How questions about an account are asked, if not with the own keys."""
+        """Return the STS role configured for an account, or None if the mount's own credentials apply."""
         return ACCOUNTS.get(self.view, number)
 
     def role(self, name: str) -> Role | None:
-        """A role, whatever the case of its name."""
+        """Return a role by its case-insensitive name, or None."""
         return ROLES.get(self.view, name.lower())

@@ -1,4 +1,4 @@
-"""Checks an EC2 instance against the conditions of a role."""
+"""Check an EC2 instance against the constraints of a role."""
 
 from strongroom_node.auth.aws.api import AWSAccount, Instance
 from strongroom_node.auth.aws.arn import is_bound, parse_arn
@@ -7,7 +7,7 @@ from strongroom_node.sdk.errors import PermissionDenied
 
 
 async def check_instance(aws: AWSAccount, role: Role, instance: Instance, account: str, region: str) -> None:
-    """Raise PermissionDenied unless the instance fits every bound of the role. An empty value fits none."""
+    """Raise PermissionDenied unless the instance meets every constraint of the role. An empty value meets none."""
     plain = {
         "bound_account_id": account,
         "bound_ami_id": instance.image,

@@ -1,4 +1,4 @@
-"""Two lists that end by time: instances that logged in, and role tags that nobody may use any more."""
+"""Two lists with expiring entries: the identity access list of instances, and the role tag deny list."""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -20,7 +20,7 @@ from strongroom_storage.transaction import Transaction
 Update = Callable[[AWSEngine, str], Awaitable[None]]
 
 BUFFER_SECONDS: Final = 72 * 3600.0
-"""How long an entry is kept after its end, as in Vault."""
+"""How long an entry is kept after it expires, as in Vault."""
 PAGE: Final = 256
 
 INSTANCES: Final = "identity-accesslist"
@@ -29,9 +29,9 @@ _OLD_NAMES: Final = {INSTANCES: "identity-whitelist", TAGS: "roletag-blacklist"}
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An instance that logged in, or (with times only) a tag that is denied. Times are Unix seconds.
+    """An instance that has logged in, or a denied role tag, which has only times. Times are Unix seconds.
 
-    `once` says that the instance may not log in again; it has no nonce then.
+    `once` means that the instance may not log in again, in which case it has no nonce.
     """
 
     created: float
@@ -43,12 +43,12 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     once: bool = False
 
     def __repr__(self) -> str:
-        """Without the nonce, with which the instance logs in."""
+        """Omit the nonce, which is a credential."""
         return f"<Entry {self.role}>"
 
 
 class Tidy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """When ended entries are removed."""
+    """Settings for the deletion of expired entries."""
 
     safety_buffer: float = BUFFER_SECONDS
     disable_periodic_tidy: bool = False
@@ -58,20 +58,20 @@ TIDY: Final = {kind: Records(f"config/tidy/{kind}", Tidy) for kind in (INSTANCES
 
 
 def entry_of(source: Any, kind: str, name: str) -> Entry | None:
-    """An entry as a view or a transaction sees it."""
+    """Return an entry as a view or transaction sees it, or None."""
     found: Entry | None = source.get_checked(_key(kind, name), _decode)
     return found
 
 
 def put_entry(tx: Transaction, kind: str, name: str, entry: Entry) -> None:
-    """Keep an entry, and where it stands in the order of time."""
+    """Write an entry and its expiry index key."""
     remove_entry(tx, kind, name)
     tx.put(_key(kind, name), _encode(entry))
     tx.put(_due(kind, entry.expires, name), b"")
 
 
 def remove_entry(tx: Transaction, kind: str, name: str) -> None:
-    """Forget an entry, if there is one."""
+    """Delete an entry and its expiry index key, if it exists."""
     before = entry_of(tx, kind, name)
     if before is not None:
         tx.delete(_key(kind, name))
@@ -79,7 +79,7 @@ def remove_entry(tx: Transaction, kind: str, name: str) -> None:
 
 
 async def tidy_due(engine: AWSEngine) -> None:
-    """Remove what ended long enough ago, of the lists that are not tidied by hand."""
+    """Delete entries that expired more than the safety buffer ago, in lists that have periodic tidy enabled."""
     for kind in (INSTANCES, TAGS):
         settings = _tidy(engine, kind)
         if not settings.disable_periodic_tidy:
@@ -96,7 +96,7 @@ async def _remove_ended(engine: AWSEngine, kind: str, buffer_seconds: float) -> 
             for due in ended:
                 tx.delete(f"due/{kind}/{due}")
                 name = decode_base64url(due[17:]).decode()
-                entry = entry_of(tx, kind, name)  # it may have got more time in a write that is under way
+                entry = entry_of(tx, kind, name)  # a write in flight may have extended it
                 if entry is not None and _due(kind, entry.expires, name).endswith(due):
                     remove_entry(tx, kind, name)
         await tx.commit()
@@ -107,7 +107,7 @@ def _tidy(engine: AWSEngine, kind: str) -> Tidy:
 
 
 def _key(kind: str, name: str) -> str:
-    return f"{kind}/{encode_base64url(name.encode())}"  # tags hold slashes
+    return f"{kind}/{encode_base64url(name.encode())}"  # tags contain slashes
 
 
 def _due(kind: str, at: float, name: str) -> str:
@@ -154,7 +154,7 @@ async def _delete(kind: str, engine: AWSEngine, request: Request) -> Response | 
 
 
 def _named(kind: str, request: Request) -> str:
-    """What the URL names. A tag may come in base64, as it holds what URLs do not like."""
+    """Return the entry name from the URL. A role tag may be in base64, because it is not URL-safe."""
     name: str = request.fields["name"]
     if kind == TAGS and not name.startswith("v1:"):
         try:
@@ -174,7 +174,7 @@ async def _tidy_now(kind: str, engine: AWSEngine, request: Request) -> Response 
 
 
 def list_paths(kind: str, update: Update | None = None) -> tuple[Path, ...]:
-    """The paths of a list under both its names. `update` makes an entry for what the URL names."""
+    """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
     buffer = Duration("How long entries are kept after their end.", default=BUFFER_SECONDS)
     what, paths = "instances that logged in" if kind == INSTANCES else "role tags that are denied", []
     for name in (kind, _OLD_NAMES[kind]):

@@ -1,4 +1,4 @@
-"""Logging in, and renewing what a login gave."""
+"""AWS login and token renewal."""
 
 from typing import Final
 
@@ -21,7 +21,7 @@ _EC2_FIELDS: Final = ("pkcs7", "identity", "signature")
 
 
 async def login(engine: AWSEngine, request: Request) -> Response | None:
-    """Find out which kind of proof is there, and check it."""
+    """Detect whether the request is an IAM or an EC2 login, and verify it."""
     is_ec2, is_iam = (any(request.has(name) for name in names) for names in (_EC2_FIELDS, _IAM_FIELDS))
     if is_ec2 and is_iam:
         raise BadRequest("supplied auth values for both ec2 and iam auth types")
@@ -33,7 +33,7 @@ async def login(engine: AWSEngine, request: Request) -> Response | None:
 
 
 async def _login_iam(engine: AWSEngine, request: Request) -> Response:
-    """Have AWS say who signed the request, then see whether the role binds them."""
+    """Identify the signer of the request through STS, then check that the role is bound to that principal."""
     client = engine.client()
     arn, user_id = await _identify_caller(read_request(request.fields, client), client.max_retries)
     try:
@@ -93,9 +93,9 @@ async def _identify_caller(request: SignedRequest, max_retries: int) -> tuple[st
 
 
 async def _check_principal(engine: AWSEngine, role: Role, principal: Principal, arn: str, user_id: str) -> str:
-    """See whether a role binds a principal; the id of the instance that it speaks for, if the role wants one.
+    """Raise PermissionDenied unless the principal meets the role's constraints.
 
-    Raises PermissionDenied.
+    Returns the ID of the inferred EC2 instance, or "" if the role does not infer one.
     """
     if role.principals and not await _is_bound(engine, role, principal, arn, user_id):
         raise PermissionDenied("IAM principal does not belong to the role")
@@ -108,7 +108,7 @@ async def _check_principal(engine: AWSEngine, role: Role, principal: Principal, 
 
 
 async def _is_bound(engine: AWSEngine, role: Role, principal: Principal, arn: str, user_id: str) -> bool:
-    """AWS is asked for the principal's path only where a bound needs it."""
+    """Return whether the role is bound to the principal. Query AWS for its path only if a wildcard needs it."""
     wildcards = tuple(bound for bound in role.principals if is_wildcard(bound))
     if _is_named(role, principal, arn, user_id) or is_bound_anyway(principal, wildcards):
         return True
@@ -116,14 +116,17 @@ async def _is_bound(engine: AWSEngine, role: Role, principal: Principal, arn: st
 
 
 def _is_named(role: Role, principal: Principal, arn: str, user_id: str) -> bool:
-    """By AWS' own id, or else by name: without path, which sessions do not tell, or a user's as it is."""
+    """Return whether the role names the principal: by unique ID if it resolves IDs, otherwise by ARN.
+
+    The ARN is either the canonical one, because session ARNs have no path, or a user's full ARN.
+    """
     if role.resolves_ids:
         return user_id in role.principal_ids
     return principal.canonical in role.principals or arn in role.principals
 
 
 async def _with_path(engine: AWSEngine, principal: Principal, arn: str, user_id: str) -> str:
-    """The ARN with its path, which those of sessions lack."""
+    """Return the principal's ARN including its path, which the ARN of an assumed role lacks."""
     if principal.kind == "user":
         return arn
     full, unique_id = await (await connect(engine, principal.account)).full_arn(principal)
@@ -133,7 +136,7 @@ async def _with_path(engine: AWSEngine, principal: Principal, arn: str, user_id:
 
 
 async def renew(engine: AWSEngine, request: Request) -> Response | None:
-    """See whether the role still binds whoever logged in. Raises BadRequest if it is gone."""
+    """Renew a token if the caller still satisfies the role. Raise BadRequest if the role no longer exists."""
     known = request.secret_data
     role = engine.role(known.get("role", ""))
     if role is None or request.auth is None:

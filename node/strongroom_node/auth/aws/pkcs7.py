@@ -1,4 +1,4 @@
-"""Signed data in the form in which AWS gives out identity documents (PKCS #7, RFC 2315), BER encoded (X.690)."""
+"""Verify the signed data format of AWS identity documents: PKCS #7 (RFC 2315) in BER encoding (X.690)."""
 
 import hmac
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 DEPTH_MAX: Final = 16
-"""The content lies eight levels deep."""
+"""The content is nested eight levels deep."""
 
 _SIGNED_DATA: Final = bytes.fromhex("2a864886f70d010702")
 _MESSAGE_DIGEST: Final = bytes.fromhex("2a864886f70d010904")
@@ -25,7 +25,7 @@ _SEQUENCE, _SET, _OCTETS, _CONTEXT_0 = 0x30, 0x31, 0x04, 0xA0
 
 @dataclass(frozen=True, slots=True)
 class _Node:
-    """One value: its tag, what it holds, and how it was encoded."""
+    """An ASN.1 value: its tag, its contents and its original encoding."""
 
     tag: int
     value: bytes
@@ -33,20 +33,20 @@ class _Node:
     encoded: bytes
 
     def child(self, number: int, tag: int = _SEQUENCE) -> "_Node":
-        """A value inside. Raises ValueError if it is none, or another."""
+        """Return the child at this index. Raise ValueError if it is missing or has a different tag."""
         if number >= len(self.children) or self.children[number].tag != tag:
             raise ValueError("unexpected structure")
         return self.children[number]
 
     def octets(self) -> bytes:
-        """A string that may come in pieces."""
+        """Return the bytes of an octet string, which BER may split into chunks."""
         return self.value + b"".join(child.octets() for child in self.children)
 
 
 def verified_content(data: bytes, certificates: list[x509.Certificate]) -> bytes:
-    """What was signed by the key of one of the certificates. Certificates inside the data count for nothing.
+    """Return the content if one of the certificates verifies its signature. Ignore embedded certificates.
 
-    Raises ValueError for what cannot be read, and for every other signature.
+    Raises ValueError for malformed data and for any other signature.
     """
     outer = _read(data, 0, 0)[0]
     if not outer.children or outer.children[0].value != _SIGNED_DATA:
@@ -71,7 +71,7 @@ def verified_content(data: bytes, certificates: list[x509.Certificate]) -> bytes
 
 
 def is_signed(certificate: x509.Certificate, signature: bytes, data: bytes, algorithm: hashes.HashAlgorithm) -> bool:
-    """Whether the certificate's key made the signature."""
+    """Return whether the signature verifies with the certificate's public key."""
     key = certificate.public_key()
     try:
         if isinstance(key, RSAPublicKey):
@@ -86,7 +86,7 @@ def is_signed(certificate: x509.Certificate, signature: bytes, data: bytes, algo
 
 
 def _attributes(attributes: _Node, content: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
-    """What the signature covers where there are attributes: these, as a set, and the content's hash among them."""
+    """Check the content digest in the authenticated attributes, and return them encoded as the SET that is signed."""
     digest = hashes.Hash(algorithm)
     digest.update(content)
     found = [
@@ -98,12 +98,12 @@ def _attributes(attributes: _Node, content: bytes, algorithm: hashes.HashAlgorit
 
 
 def _read(data: bytes, start: int, depth: int) -> tuple[_Node, int]:
-    """The value that begins here, and where the next one does. Every byte is read once."""
+    """Parse the value at `start`. Return it and the offset of the next value. Each byte is read once."""
     if depth > DEPTH_MAX or start + 2 > len(data):
         raise ValueError("too deep, or cut off")
     tag, length, at = data[start], data[start + 1], start + 2
     end = None
-    if length != 0x80:  # else the end is marked
+    if length != 0x80:  # 0x80 is the indefinite length form
         if length > 0x80:
             size = length & 0x7F
             length, at = int.from_bytes(data[at : at + size]), at + size

@@ -1,4 +1,4 @@
-"""Making, reading and changing roles."""
+"""Create, read and update roles of the AWS auth method."""
 
 import re
 from typing import Any, Final
@@ -18,7 +18,7 @@ from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, pars
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 
 PRINCIPALS_MAX: Final = 64
-"""AWS is asked for each one when a role is written."""
+"""Writing a role costs one AWS call per principal."""
 
 BOUNDS: Final = {
     "bound_account_id": "Accounts of instances.",
@@ -41,7 +41,7 @@ _REGION: Final = re.compile(r"[a-z0-9-]{1,32}")
 
 
 def _describe(role: Role) -> dict[str, Any]:
-    """What a role binds, and its token parameters."""
+    """Return a role's constraints and token parameters in API format."""
     data: dict[str, Any] = {
         "auth_type": role.auth_type,
         "bound_iam_principal_arn": role.principals,
@@ -55,7 +55,7 @@ def _describe(role: Role) -> dict[str, Any]:
 
 
 async def write(engine: AWSEngine, request: Request) -> Response | None:
-    """Make a role, or change the parameters that are given. AWS is asked for the ids of principals that are named."""
+    """Create a role or update the provided fields. Resolve the bound principals to their AWS unique IDs."""
     before = ROLES.find(engine, request)
     role = _changed(before, request)
     ids = role.principal_ids
@@ -72,7 +72,7 @@ async def write(engine: AWSEngine, request: Request) -> Response | None:
 
 
 async def _ids_of(engine: AWSEngine, role: Role) -> tuple[str, ...]:
-    """AWS' own ids of the principals, so that whoever is made anew under an old name is somebody else."""
+    """Return the unique IDs of the bound principals, so that one recreated under the same name does not match."""
     ids = []
     for arn in role.principals if role.resolves_ids else ():
         if not is_wildcard(arn):
@@ -85,7 +85,7 @@ async def _ids_of(engine: AWSEngine, role: Role) -> tuple[str, ...]:
 
 
 def _changed(before: Role | None, request: Request) -> Role:
-    """The role with what the request gives. Raises BadRequest."""
+    """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     kind = request.get("auth_type", IAM) if before is None else request.fields.get("auth_type", before.auth_type)
     if kind not in {IAM, EC2}:
         raise BadRequest(f"unrecognized auth_type: {kind[:64]}")
@@ -106,7 +106,7 @@ def _changed(before: Role | None, request: Request) -> Role:
 
 
 def _check(role: Role) -> None:
-    """Raise BadRequest for what does not fit together: a bound that nobody looks at would let everybody in."""
+    """Raise BadRequest for inconsistent settings. A constraint that is never checked would admit any caller."""
     infers, is_ec2 = bool(role.inferred_entity_type), role.auth_type == EC2
     given = [name for name, values in role.bounds.items() if values]
     migrates, once = role.allow_instance_migration, role.disallow_reauthentication

@@ -1,4 +1,4 @@
-"""Role tags: what an instance gets of its role, written by an operator on the instance itself, and authenticated."""
+"""Role tags: HMAC-protected EC2 tags with which an operator restricts what an instance gets from its role."""
 
 import hmac
 from typing import Final
@@ -18,11 +18,11 @@ from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_storage.crypto.entropy import random_bytes
 
 TAG_CHARACTERS_MAX: Final = 255
-"""The longest value that EC2 takes."""
+"""The longest tag value that EC2 accepts."""
 
 
 class Tag(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a tag says. `policies` is None for all of the role's."""
+    """The contents of a role tag. `policies` is None for all policies of the role."""
 
     role: str
     policies: tuple[str, ...] | None = None
@@ -32,7 +32,7 @@ class Tag(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     migrates: bool = False
 
     def write(self, key: bytes, nonce: str) -> str:
-        """The tag's value, in Vault's form."""
+        """Serialize and sign the tag in Vault's format."""
         once, migrates = (str(flag).lower() for flag in (self.once, self.migrates))
         parts = [f"v1:{nonce}:r={self.role}:d={once}:m={migrates}"]
         if self.policies is not None:
@@ -50,7 +50,7 @@ def _mac(key: bytes, text: str) -> str:
 
 
 def read_tag(value: str, key: bytes) -> Tag:
-    """What a tag says, if the role's key made it. Raises ValueError."""
+    """Parse a tag value. Raise ValueError unless it was signed with the role's key."""
     text, _, mac = value.rpartition(":")
     if not hmac.compare_digest(mac.encode(), _mac(key, text).encode()):
         raise ValueError("role tag signature verification failed")
@@ -67,7 +67,7 @@ def read_tag(value: str, key: bytes) -> Tag:
 
 
 def check_tag(engine: AWSEngine, name: str, role: Role, value: str, instance_id: str) -> Tag:
-    """The tag of an instance, if it may be used for this login. Raises PermissionDenied."""
+    """Return an instance's role tag. Raise PermissionDenied unless it is valid for this login."""
     try:
         tag = read_tag(value, role.tag_key)
     except ValueError as error:
@@ -82,7 +82,7 @@ def check_tag(engine: AWSEngine, name: str, role: Role, value: str, instance_id:
 
 
 async def make(engine: AWSEngine, request: Request) -> Response | None:
-    """The value of a tag, for an operator to put on an instance."""
+    """Create a role tag value for an operator to set on an instance."""
     name = checked_name(request.fields["role"])
     role = engine.role(name)
     if role is None or not role.role_tag:
@@ -109,7 +109,7 @@ async def make(engine: AWSEngine, request: Request) -> Response | None:
 
 
 async def deny(engine: AWSEngine, value: str) -> None:
-    """Let nobody log in with a tag any more. Raises BadRequest for one that was not made here."""
+    """Add a role tag to the deny list. Raise BadRequest if its signature is invalid."""
     parts = dict(part.partition("=")[::2] for part in value.split(":"))
     role = engine.role(parts.get("r", ""))
     try:

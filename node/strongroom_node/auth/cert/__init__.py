@@ -1,4 +1,4 @@
-"""The cert auth method: clients log in with the certificate that they show in TLS."""
+"""The cert auth method: clients log in with their TLS client certificate."""
 
 from strongroom_node.auth.cert import config, login, revocation, roles
 from strongroom_node.auth.cert.engine import CertEngine

@@ -1,4 +1,4 @@
-"""What holds for all roles of a mount."""
+"""The configuration path of a cert mount."""
 
 from typing import Final
 
@@ -11,7 +11,7 @@ from strongroom_node.sdk.records import updated
 from strongroom_node.sdk.request import Request
 
 OCSP_CACHE_MAX: Final = 100_000
-"""Vault's number; some 200 bytes each."""
+"""Same limit as in Vault; about 200 bytes per entry."""
 
 _FIELDS: Final[dict[str, Field]] = {
     "disable_binding": Bool("Renew tokens without the certificate that they were given for."),
@@ -23,7 +23,7 @@ _FIELDS: Final[dict[str, Field]] = {
 
 
 def _changed(before: Config | None, request: Request) -> Config:
-    """The configuration with what is given. Raises BadRequest."""
+    """Return the configuration updated with the request's fields. Raise BadRequest for an invalid cache size."""
     config = updated(before or Config(), request)
     if not 0 <= config.ocsp_cache_size <= OCSP_CACHE_MAX:
         raise BadRequest(f"invalid cache size, must be <= {OCSP_CACHE_MAX}")

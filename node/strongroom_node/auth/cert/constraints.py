@@ -1,4 +1,4 @@
-"""Checks a certificate against the conditions of a role. Pure."""
+"""Check a certificate against the constraints of a role. No I/O."""
 
 from typing import Final
 
@@ -14,7 +14,7 @@ _CODECS: Final = {0x0C: "utf-8", 0x12: "ascii", 0x13: "ascii", 0x14: "latin-1", 
 
 
 def allows(role: Role, leaf: x509.Certificate) -> bool:
-    """True if the names and extensions of a certificate are as the role wants them."""
+    """Return whether a certificate's names and extensions satisfy the role's constraints."""
     names = Names(leaf)
     wanted = (
         (role.allowed_names, [*names.common, *names.dns, *names.emails]),
@@ -30,7 +30,7 @@ def allows(role: Role, leaf: x509.Certificate) -> bool:
 
 
 class Names:
-    """Whom a certificate names."""
+    """The subject attributes and SANs of a certificate."""
 
     def __init__(self, leaf: x509.Certificate) -> None:
         """Read the subject and its alternative names."""
@@ -50,7 +50,7 @@ class Names:
 
 
 def extension_texts(leaf: x509.Certificate) -> dict[str, str]:
-    """Extensions by their number; those that are no ASN.1 string are empty."""
+    """Return the extension values by OID. A value that is not an ASN.1 string is returned as an empty string."""
     return {each.oid.dotted_string: _text_of(each.value.public_bytes()) for each in leaf.extensions}
 
 
@@ -59,7 +59,7 @@ def _attributes(leaf: x509.Certificate, kind: x509.ObjectIdentifier) -> list[str
 
 
 def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
-    """Whether every `number:pattern` fits the text of its extension, every `hex:number:pattern` its bytes."""
+    """Return whether each `oid:pattern` matches its extension's string, and each `hex:oid:pattern` its bytes."""
     if not role.required_extensions:
         return True
     texts = extension_texts(leaf)

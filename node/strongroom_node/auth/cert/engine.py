@@ -1,4 +1,4 @@
-"""One cert mount."""
+"""A cert mount and its caches."""
 
 from dataclasses import dataclass
 
@@ -13,7 +13,7 @@ from strongroom_node.sdk.engine import Engine, MountContext
 
 @dataclass(frozen=True, slots=True, eq=False)
 class LoadedRole:
-    """A role and its certificates, ready to be asked."""
+    """A role with its parsed certificates."""
 
     role: Role
     authorities: Authorities
@@ -21,34 +21,34 @@ class LoadedRole:
 
 
 class CertEngine(Engine):
-    """A cert mount. What it remembers of OCSP and of fetched lists may be lost at any time."""
+    """A cert mount. Its OCSP cache and CRL refresh schedule are in memory and may be lost at any time."""
 
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)
         self.answers = Answers()
         self.lists_due: dict[str, float] = {}
-        """When a list is fetched again, by its name."""
+        """The next refresh time of each CRL, by name."""
 
     def config(self) -> Config:
-        """The mount's configuration."""
+        """Return the mount's configuration."""
         return CONFIG.get(self.view) or Config()
 
     def role(self, name: str) -> LoadedRole | None:
-        """A role by its lower-cased name."""
+        """Return the role with this lowercase name, or None."""
         return self.view.get_checked(ROLES.folder + name, load_role)
 
     def roles(self) -> dict[str, LoadedRole]:
-        """All roles by name."""
+        """Return all roles by name."""
         found = {name: self.role(name) for name in ROLES.names(self.view)}
         return {name: role for name, role in found.items() if role is not None}
 
     def revocation_lists(self) -> dict[str, RevocationList]:
-        """All revocation lists by name."""
+        """Return all CRLs by name."""
         return LISTS.all(self.view)
 
 
 def load_role(data: bytes) -> LoadedRole:
-    """A role as it is stored, with its certificates."""
+    """Decode a stored role and parse its certificates."""
     role = ROLES.decode(data)
     responders = read_certificates(role.ocsp_ca_certificates) if role.ocsp_ca_certificates else ()
     return LoadedRole(role, Authorities(read_certificates(role.certificate)), responders)

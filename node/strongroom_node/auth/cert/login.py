@@ -1,4 +1,4 @@
-"""Logging in with a certificate, and renewing what a login gave."""
+"""Log in with a client certificate, and renew the resulting tokens."""
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -27,7 +27,7 @@ _KEY: Final = "public_key"
 
 
 class Match(NamedTuple):
-    """A role that a certificate fits, and the way from it to the role's authority."""
+    """A role that matches a certificate, and the chain from that certificate to the role's CA."""
 
     name: str
     loaded: LoadedRole
@@ -35,7 +35,7 @@ class Match(NamedTuple):
 
 
 async def login(engine: CertEngine, request: Request) -> Response | None:
-    """Find the role that the client's certificate fits, or the one that is asked for."""
+    """Log in with the requested role, or with the first role that matches the client certificate."""
     chain = _presented(request)
     match = await _find(engine, chain, str(request.get("name", "")).lower())
     role = match.loaded.role
@@ -57,7 +57,7 @@ async def login(engine: CertEngine, request: Request) -> Response | None:
 
 
 async def renew(engine: CertEngine, request: Request) -> Response | None:
-    """Agree if the client still has the certificate's key and the role still takes it. Raises BadRequest if not."""
+    """Renew a token if the client presents the same key and the role still accepts it. Otherwise raise BadRequest."""
     token = request.auth
     name = "" if token is None else token.meta.get("cert_name", "")
     loaded = engine.role(name) if name else None
@@ -76,7 +76,7 @@ async def renew(engine: CertEngine, request: Request) -> Response | None:
 
 
 def _presented(request: Request) -> Chain:
-    """What the client showed: its certificate, and those it sent along. Raises BadRequest."""
+    """Return the client's certificate and intermediates. Raise BadRequest if they are missing or malformed."""
     if not request.client_certificate:
         raise BadRequest("no client certificate found")
     try:
@@ -87,7 +87,7 @@ def _presented(request: Request) -> Chain:
 
 
 async def _find(engine: CertEngine, chain: Chain, name: str) -> Match:
-    """The first role that fits, of one name or of all. Raises BadRequest."""
+    """Return the first matching role, trying only `name` if it is set. Raise BadRequest if none matches."""
     asked = engine.role(name) if is_name(name) else None
     roles = engine.roles() if not name else {name: asked} if asked is not None else {}
     now = engine.system.now()
@@ -99,7 +99,7 @@ async def _find(engine: CertEngine, chain: Chain, name: str) -> Match:
             )
             if not await ocsp.is_good(role, question, engine.answers, now, engine.config().ocsp_cache_size):
                 continue
-        present = engine.role(match.name)  # asking took long: the role may be gone or another by now
+        present = engine.role(match.name)  # the role may have changed or been deleted during the checks
         is_same = present is not None and present.role == role
         if is_same and not _is_revoked(match.chain, engine.revocation_lists()):
             return match
@@ -107,9 +107,9 @@ async def _find(engine: CertEngine, chain: Chain, name: str) -> Match:
 
 
 def matches(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) -> list[Match]:
-    """The roles that a certificate fits, those that name it or a near authority first. Raises BadRequest.
+    """Return the roles that match a certificate, shortest chain first. Raise BadRequest if no role trusts it.
 
-    Each set of authorities is asked once, however many roles share it. Takes up to milliseconds for each.
+    Each distinct CA bundle is verified once, however many roles share it. Each takes up to a few milliseconds.
     """
     leaf, *sent = chain
     found: dict[str, Chain] = {}
@@ -139,14 +139,14 @@ def _is_revoked(chain: Chain, lists: Mapping[str, RevocationList]) -> bool:
 
 
 def _key_of(leaf: x509.Certificate) -> str:
-    """Names the certificate's key: a new certificate for the same key is the same client."""
+    """Return the SHA-256 of the public key. A new certificate for the same key identifies the same client."""
     digest = hashes.Hash(hashes.SHA256())
     digest.update(leaf.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
     return digest.finalize().hex()
 
 
 def _metadata(match: Match, leaf: x509.Certificate) -> dict[str, str]:
-    """What the token tells of the certificate. Numbers of extensions have dashes, as dots part a template's words."""
+    """Build the token metadata. OIDs are written with dashes, because dots separate the parts of a template."""
     texts = extension_texts(leaf)
     allowed = match.loaded.role.allowed_metadata_extensions
     return {

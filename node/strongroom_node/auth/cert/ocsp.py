@@ -1,4 +1,4 @@
-"""Asks an authority's OCSP server whether a certificate is revoked (RFC 6960)."""
+"""Query a CA's OCSP responder for the revocation status of a certificate (RFC 6960)."""
 
 import asyncio
 from collections import OrderedDict
@@ -21,22 +21,22 @@ from strongroom_node.sdk.web import WebFailed, ask
 
 SERVERS_MAX: Final = 4
 SERVER_SECONDS_MAX: Final = 5.0
-"""Of each server; a login waits for them one after the other."""
+"""Timeout per server. A login queries the servers sequentially."""
 
 ANSWERS_DEFAULT: Final = 100
 ANSWER_SECONDS_MAX: Final = 3600.0
-"""How long an answer is believed at most: authorities give them for days, and take certificates back sooner."""
+"""Maximum time to cache a response. CAs issue responses that are valid for days, but may revoke sooner."""
 
 _RETRY_DELAY_SECONDS: Final = 0.05
 _SKEW: Final = timedelta(minutes=5)
 _DELEGATES_MAX: Final = 4
-"""Certificates of an answer that are looked at."""
+"""Maximum number of certificates in a response that are considered as delegated responders."""
 
 _STATUSES: Final = {ocsp.OCSPCertStatus.GOOD: True, ocsp.OCSPCertStatus.REVOKED: False}
 
 
 class Question(NamedTuple):
-    """A certificate, who signed it, and who else may answer for it."""
+    """An OCSP query: a certificate, its issuer, and additional trusted responders."""
 
     leaf: x509.Certificate
     issuer: x509.Certificate
@@ -46,7 +46,7 @@ class Question(NamedTuple):
 
 
 Asked = tuple[bytes, tuple[str, ...], str, bool, float]
-"""A certificate, and whom a role asks and believes: what one role takes for an answer may be none for another."""
+"""Cache key: a certificate and the role's OCSP settings. A response valid for one role may not be for another."""
 
 
 def _asked(role: Role, leaf: x509.Certificate) -> Asked:
@@ -56,19 +56,19 @@ def _asked(role: Role, leaf: x509.Certificate) -> Asked:
 
 
 class Answers:
-    """The newest answers, by what was asked."""
+    """A bounded cache of the latest OCSP results."""
 
     def __init__(self) -> None:
-        """Nothing is known."""
+        """Start with an empty cache."""
         self._known: OrderedDict[Asked, tuple[bool, float]] = OrderedDict()
 
     def find(self, asked: Asked, now: float) -> bool | None:
-        """Whether a certificate is good; None if that has to be asked."""
+        """Return whether the certificate's cached status is good, or None if there is no unexpired result."""
         is_good, until = self._known.get(asked, (None, 0.0))
         return is_good if now < until else None
 
     def keep(self, asked: Asked, is_good: bool, until: float, most: int) -> None:
-        """Remember an answer, and forget the oldest beyond `most`."""
+        """Cache a result, and evict the oldest entries beyond `most`."""
         self._known[asked] = is_good, until
         self._known.move_to_end(asked)
         while len(self._known) > most:
@@ -76,9 +76,10 @@ class Answers:
 
 
 async def is_good(role: Role, question: Question, answers: Answers, now: float, answers_max: int) -> bool:
-    """Whether a certificate may be used, as far as a role wants that to be known.
+    """Return whether a certificate passes the role's OCSP check.
 
-    The first server that knows decides, or all of them have to agree. Without an answer it is `ocsp_fail_open`.
+    The first definite response decides, unless the role requires all servers to agree. Without a definite result,
+    `ocsp_fail_open` decides.
     """
     asked = _asked(role, question.leaf)
     known = answers.find(asked, now)
@@ -101,7 +102,7 @@ async def is_good(role: Role, question: Question, answers: Answers, now: float, 
 
 async def _query(url: str, question: Question, now: float, *, retries: int) -> tuple[bool, float] | None:
     """Return one server's verdict and its expiry, or None without a valid response. Retry 5xx and network errors."""
-    # SHA-1 only names the authority here; many servers know no other hash.
+    # SHA-1 only identifies the issuer here, and many responders support no other hash.
     asked = ocsp.OCSPRequestBuilder().add_certificate(question.leaf, question.issuer, hashes.SHA1()).build()  # noqa: S303
     headers = {"Content-Type": "application/ocsp-request", "Accept": "application/ocsp-response"}
     with suppress(TimeoutError):
@@ -116,7 +117,7 @@ async def _query(url: str, question: Question, now: float, *, retries: int) -> t
 
 
 def read_answer(body: bytes, asked: ocsp.OCSPRequest, question: Question, now: float) -> tuple[bool, float] | None:
-    """Whether the certificate is good, and until when that holds; None if this is no authentic answer."""
+    """Return whether the certificate is good and when that result expires, or None for an invalid response."""
     try:
         response = ocsp.load_der_ocsp_response(body)
         if response.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL or not _is_authentic(
@@ -150,7 +151,7 @@ def _verdict(
 
 
 def _is_authentic(response: ocsp.OCSPResponse, question: Question, now: datetime) -> bool:
-    """Whether the authority signed the answer, one that the role names, or somebody either of them made a responder."""
+    """Return whether the issuer, a responder trusted by the role, or a delegate of either signed the response."""
     trusted = [question.issuer, *question.responders]
     delegates = [each for each in response.certificates[:_DELEGATES_MAX] if _is_delegate(each, trusted, now)]
     return any(_has_signed(each, response) for each in (*trusted, *delegates))
@@ -192,7 +193,7 @@ def _has_signed(certificate: x509.Certificate, response: ocsp.OCSPResponse) -> b
 
 
 def _servers_of(leaf: x509.Certificate) -> tuple[str, ...]:
-    """Where the certificate says that it can be asked for."""
+    """Return the OCSP URLs from the certificate's Authority Information Access extension."""
     try:
         places = leaf.extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
     except x509.ExtensionNotFound:

@@ -1,4 +1,4 @@
-"""What a cert mount keeps: roles, revocation lists, its configuration."""
+"""The stored records of a cert mount: roles, CRLs and the configuration."""
 
 from typing import Any, Final
 
@@ -11,16 +11,16 @@ from strongroom_storage.transaction import Transaction
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What holds for all roles of a mount."""
+    """Settings that apply to all roles of a mount."""
 
     disable_binding: bool = False
     enable_identity_alias_metadata: bool = False
     ocsp_cache_size: int = 0
-    """0 stands for `ocsp.ANSWERS_DEFAULT`."""
+    """0 selects `ocsp.ANSWERS_DEFAULT`."""
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Whose certificates may log in, and what for. Certificates are PEM."""
+    """A role: which certificates may log in, and with which token parameters. Certificates are in PEM."""
 
     certificate: str
     display_name: str = ""
@@ -43,17 +43,17 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ocsp_this_update_max_age: float = 0.0
 
     def describe(self) -> dict[str, Any]:
-        """As a read shows the role: lists that are not set are null."""
+        """Return the role in API format. Empty lists are returned as null."""
         shown = {name: getattr(self, name) for name in self.__struct_fields__ if name != "token"}
         lists = {name: list(value) or None for name, value in shown.items() if isinstance(value, tuple)}
         return {**shown, **lists, **self.token.describe()}
 
 
 class RevocationList(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The certificates that an authority took back. `issuer` is its name in DER, serial numbers are big-endian.
+    """A stored CRL. `issuer` is the CA's name in DER, and serial numbers are big-endian.
 
-    `issuer_text` is the same for comparing, `made_at` when the authority signed the list; lists of before have neither.
-    `is_unverified` tells that no role had the authority, so that nobody could check the signature.
+    `issuer_text` is the issuer's name normalized for comparison, and `made_at` is the CRL's thisUpdate. Records from
+    earlier releases have neither. `is_unverified` means that no role had the CA, so the signature was not checked.
     """
 
     issuer: bytes
@@ -65,24 +65,24 @@ class RevocationList(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     is_unverified: bool = False
 
     def names(self, certificate: x509.Certificate) -> bool:
-        """True if the certificate is on the list."""
+        """Return whether this CRL revokes the certificate."""
         if serial_bytes(certificate.serial_number) not in self.serials:
             return False
         return certificate.issuer.public_bytes() == self.issuer or name_text(certificate.issuer) == self.issuer_text
 
 
 def name_text(name: x509.Name) -> str:
-    """A name for comparing: neither case, nor spaces, nor the type of a text tell two apart (RFC 5280, section 7.1)."""
+    """Normalize a name for comparison, ignoring case, extra spaces and string types (RFC 5280, section 7.1)."""
     return " ".join(name.rfc4514_string().casefold().split())
 
 
 def serial_bytes(number: int) -> bytes:
-    """A serial number in as few bytes as it needs. Some old authorities have given out negative ones."""
+    """Encode a serial number's absolute value in minimal bytes. Some old CAs issued negative serial numbers."""
     return abs(number).to_bytes((number.bit_length() + 7) // 8)
 
 
 def _note_revoked(tx: Transaction, _key: str, before: RevocationList | None, after: RevocationList | None) -> None:
-    """End logins that wait for their second factor, but not with each list that only takes the place of an old one."""
+    """Invalidate logins that are waiting for MFA, unless the new CRL revokes no additional certificates."""
     if after is not None and (
         before is None or before.issuer_text != after.issuer_text or not after.serials <= before.serials
     ):
@@ -90,7 +90,7 @@ def _note_revoked(tx: Transaction, _key: str, before: RevocationList | None, aft
 
 
 REVOKED: Final = "revoked"
-"""Written whenever a list names a certificate that it did not name before."""
+"""Key that is written whenever a CRL revokes a certificate that it did not list before."""
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
 LISTS: Final = Records("crl/", RevocationList, on_change=_note_revoked)
 ROLES: Final = Records("cert/", Role)

@@ -1,4 +1,4 @@
-"""Revocation lists (RFC 5280, section 5): uploaded, or fetched and kept up to date."""
+"""CRLs (RFC 5280, section 5), either uploaded or fetched from a URL and refreshed."""
 
 from typing import Any, Final
 
@@ -16,10 +16,10 @@ from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sdk.web import WebFailed, ask
 
 LIST_BYTES_MAX: Final = 4 << 20
-"""The longest list that is read, some 100,000 entries. What is stored of it has to fit into one value, of 1 MiB."""
+"""Maximum size of a CRL, about 100,000 entries. Its stored form must fit into one storage value of 1 MiB."""
 
 REFRESH_SECONDS_MAX: Final = 3600.0
-"""Authorities replace a list long before it ends."""
+"""CAs publish a new CRL long before the previous one expires."""
 
 _LIST_EXTENSIONS: Final = (x509.AuthorityKeyIdentifier, x509.IssuerAlternativeName, x509.CRLNumber, x509.FreshestCRL)
 _ENTRY_EXTENSIONS: Final = (x509.CRLReason, x509.InvalidityDate)
@@ -30,7 +30,7 @@ _log = structlog.get_logger("cert")
 
 
 async def read(engine: CertEngine, request: Request) -> Response | None:
-    """The serial numbers of a list."""
+    """Return the serial numbers in a CRL."""
     found = LISTS.find(engine, request)
     if found is None:
         raise BadRequest(f"no such CRL {LISTS.key(request)[:64]}")
@@ -41,7 +41,7 @@ async def read(engine: CertEngine, request: Request) -> Response | None:
 
 
 async def write(engine: CertEngine, request: Request) -> Response | None:
-    """Keep a list, as given or from an address that is asked again from time to time."""
+    """Store a CRL from the request, or fetch it from a URL that is then polled periodically."""
     text, url = str(request.get("crl", "")), str(request.get("url", ""))
     if not text and not url:
         raise BadRequest("one of 'crl' or 'url' must be provided")
@@ -51,7 +51,7 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
 
 
 async def refresh(engine: CertEngine) -> None:
-    """Fetch the lists whose time has come. One that cannot be had stays as it is, and is tried again in a minute."""
+    """Fetch the CRLs that are due. If a fetch fails, keep the stored CRL and retry in a minute."""
     now = engine.system.now()
     for name, before in engine.revocation_lists().items():
         if not before.url or now < engine.lists_due.get(name, 0.0):
@@ -64,17 +64,17 @@ async def refresh(engine: CertEngine) -> None:
             continue
         if found != before:
             with engine.view.transaction() as tx:
-                if LISTS.get(tx, name) == before:  # else it was deleted or written meanwhile
+                if LISTS.get(tx, name) == before:  # otherwise it was deleted or rewritten in the meantime
                     LISTS.put(tx, name, before, found)
             await tx.commit()
         engine.lists_due[name] = min(max(found.next_update, now), now + REFRESH_SECONDS_MAX)
 
 
 def _require_newer(found: RevocationList, before: RevocationList) -> None:
-    """Raise BadRequest for a list of another authority, whose signature nobody could check, or an older one.
+    """Raise BadRequest if a fetched CRL has a different issuer than the stored one, or is older.
 
-    Whoever stands between us and the address could take revocations back with either. A list that was checked replaces
-    any that was not: else a forged one could keep all others away.
+    A man in the middle could undo revocations with an older CRL, or with one from an issuer whose signature cannot be
+    checked. A verified CRL always replaces an unverified one; otherwise a forged CRL could block all updates.
     """
     if before.is_unverified and not found.is_unverified:
         return
@@ -100,10 +100,10 @@ async def _parse(engine: CertEngine, data: bytes, url: str) -> RevocationList:
 
 
 def parse_list(data: bytes, url: str, authorities: list[x509.Certificate]) -> RevocationList:
-    """A list in PEM or DER. Takes up to a second. Raises BadRequest.
+    """Parse a CRL in PEM or DER, which takes up to a second. Raise BadRequest if it is invalid.
 
-    If an authority of its issuer's name is known, it must have signed the list: else whoever stands between us and the
-    address could take revocations back.
+    If a known CA has the issuer's name, it must have signed the CRL. Otherwise a man in the middle could undo
+    revocations.
     """
     if len(data) > LIST_BYTES_MAX:
         raise BadRequest(f"a CRL may have {LIST_BYTES_MAX} bytes")
@@ -130,9 +130,9 @@ def parse_list(data: bytes, url: str, authorities: list[x509.Certificate]) -> Re
 
 
 def _require_complete(found: x509.CertificateRevocationList) -> None:
-    """Raise BadRequest for a list that does not tell of all revoked certificates of its issuer, or may not.
+    """Raise BadRequest for a CRL that may not list all revoked certificates of its issuer.
 
-    In the place of a complete one it would let revoked certificates in (RFC 5280, 5.2 and 5.3).
+    Used in place of a complete CRL, it would let revoked certificates log in (RFC 5280, 5.2 and 5.3).
     """
     for extension in found.extensions:
         match extension.value:

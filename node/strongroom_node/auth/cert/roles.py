@@ -1,4 +1,4 @@
-"""Making, reading and changing roles."""
+"""Create, read and update roles of the cert auth method."""
 
 from typing import Final
 
@@ -15,7 +15,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
 CERTIFICATES_MAX: Final = 64
-"""Of one role. Every login looks through them."""
+"""Limit per role. Every login searches these certificates."""
 
 _FIELDS: Final[dict[str, Field]] = {
     "certificate": Text("Authorities whose certificates may log in, or one client's own certificate, in PEM."),
@@ -41,7 +41,7 @@ _FIELDS: Final[dict[str, Field]] = {
 
 
 def _changed(before: Role | None, request: Request) -> Role:
-    """The role with what is given. Raises BadRequest."""
+    """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     role = before or Role(certificate="")
     token = role.token
     if request.has("lease"):
@@ -55,7 +55,7 @@ def _changed(before: Role | None, request: Request) -> Role:
 
 
 def _check(role: Role) -> None:
-    """Raise BadRequest for certificates that cannot be read, or could never log in."""
+    """Raise BadRequest for certificates that are malformed or could never be used to log in."""
     certificates = _certificates(role.certificate, "failed to parse certificate")
     if role.ocsp_ca_certificates:
         _certificates(role.ocsp_ca_certificates, "failed to parse ocsp_ca_certificates")

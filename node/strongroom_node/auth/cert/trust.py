@@ -1,4 +1,4 @@
-"""Verifies that a certificate descends from given authorities (RFC 5280, section 6). Pure, but takes milliseconds."""
+"""Verify a certificate chain against trusted CAs (RFC 5280, section 6). No I/O, but takes milliseconds."""
 
 from datetime import datetime
 from typing import Final
@@ -8,48 +8,48 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from cryptography.x509.verification import Criticality, ExtensionPolicy, PolicyBuilder, Store, VerificationError
 
 DEPTH_MAX: Final = 8
-"""Authorities between a client and a root; three are many."""
+"""Maximum number of intermediate CAs. Real chains rarely have more than three."""
 
 _CLIENT_USAGES: Final = frozenset({ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE})
 
 Chain = tuple[x509.Certificate, ...]
 
-# What public web authorities must put into certificates, authorities of companies often leave out.
+# Private CAs often omit extensions that Web PKI CAs must include.
 _LEAF_RULES: Final = (
     ExtensionPolicy.webpki_defaults_ee()
     .may_be_present(x509.SubjectAlternativeName, Criticality.AGNOSTIC, None)
     .may_be_present(x509.AuthorityKeyIdentifier, Criticality.AGNOSTIC, None)
-    .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, None)  # `is_for_clients` looks at it
-    .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)  # no policy is asked for, so all will do
+    .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, None)  # checked by `is_for_clients`
+    .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)  # no policy is required, so any is valid
 )
 _AUTHORITY_RULES: Final = (
     ExtensionPolicy.webpki_defaults_ca()
     .may_be_present(x509.KeyUsage, Criticality.AGNOSTIC, None)
     .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)
-    # RFC 5280, 6.1.4 (k), wants it there and `cA` true, which the library looks at; critical need only be what new
-    # authorities write.
+    # RFC 5280, 6.1.4 (k), requires this extension with `cA` true, which the library checks. Only CAs that issue new
+    # certificates must mark it critical.
     .require_present(x509.BasicConstraints, Criticality.AGNOSTIC, None)
 )
 
 
 class Untrusted(Exception):
-    """The certificate does not come from these authorities, or may not be used. Empty if they do not know it."""
+    """The certificate is not trusted or not usable. The message is empty if its issuer is unknown."""
 
 
 class Authorities:
-    """The certificates of a role: authorities, and certificates of clients that are trusted by themselves."""
+    """The trust anchors of a role: CA certificates and directly trusted client certificates."""
 
     def __init__(self, certificates: Chain) -> None:
-        """Make ready what every verification needs."""
+        """Build the trust store that all verifications share."""
         self.certificates = certificates
         self._names = {certificate.subject for certificate in certificates}
         self._store = Store(list(certificates))
 
     def chain_of(self, leaf: x509.Certificate, sent: Chain, now: datetime) -> Chain:
-        """The way from a client's certificate to one of these, both included. Raises Untrusted.
+        """Return the chain from a client certificate to a trust anchor, including both. Raise Untrusted if none exists.
 
-        `sent` are authorities that the client sent along. Of those with one name only one is tried, as many could be
-        made to sign each other; one that comes straight from an authority here goes first.
+        `sent` holds the intermediates that the client sent. Only one per subject is tried, because a client could send
+        many that sign each other. One issued directly by a trust anchor is preferred.
         """
         if not leaf.not_valid_before_utc <= now <= leaf.not_valid_after_utc:
             raise Untrusted("certificate has expired or is not yet valid")
@@ -69,7 +69,7 @@ class Authorities:
 
 
 def is_for_clients(certificate: x509.Certificate) -> bool:
-    """True unless the certificate says what it is for, and clients are not among that."""
+    """Return True unless the certificate has an extended key usage that excludes client authentication."""
     try:
         usages = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except x509.ExtensionNotFound:
@@ -78,6 +78,6 @@ def is_for_clients(certificate: x509.Certificate) -> bool:
 
 
 def _reason(error: VerificationError) -> str:
-    """The library's reason without its frame."""
+    """Return the library's error message without its boilerplate."""
     plain = str(error).removeprefix("validation failed: ").removeprefix("candidates exhausted: ")
     return plain.partition(" (encountered")[0][:200]

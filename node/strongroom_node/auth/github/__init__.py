@@ -1,4 +1,4 @@
-"""The github auth method: members of an organization log in with a personal access token."""
+"""The GitHub auth method: members of an organization log in with a personal access token."""
 
 from strongroom_node.auth.github import config, login, maps
 from strongroom_node.auth.github.engine import GitHubEngine

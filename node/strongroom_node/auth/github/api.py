@@ -1,4 +1,4 @@
-"""Calls the GitHub API: the owner of a token, and their organizations and teams.
+"""Call the GitHub API for the owner of a token, and for the owner's organizations and teams.
 
 Source: https://docs.github.com/en/rest (version 2022-11-28)
 """
@@ -17,15 +17,15 @@ T = TypeVar("T")
 
 BASE_URL: Final = "https://api.github.com/"
 PAGE: Final = 100
-"""The most that one answer holds."""
+"""GitHub's maximum page size."""
 PAGES_MAX: Final = 20
-"""Nobody is in two thousand teams; a server that always promises more would keep a login going for ever."""
+"""No user is in 2,000 teams. Without this limit, a server that always links a next page would stall a login forever."""
 
 _TOKEN: Final = re.compile(r"[!-~]{1,512}")
 
 
 class Organization(msgspec.Struct, frozen=True):
-    """An organization, by the number that stays its own and the name that may change."""
+    """An organization. Its ID is permanent, but its name can change."""
 
     id: int
     login: str
@@ -45,7 +45,7 @@ class _User(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """Whom a token belongs to."""
+    """The owner of a token, with their organizations and teams."""
 
     login: str
     organizations: list[Organization]
@@ -53,23 +53,23 @@ class Caller:
 
 
 async def who_is(base_url: str, token: str) -> Caller:
-    """Ask whose token it is. Raises PermissionDenied if it is nobody's, or may not tell enough."""
+    """Return the owner of a token. Raise PermissionDenied if the token is invalid or lacks the required scope."""
     if _TOKEN.fullmatch(token) is None:
         raise BadRequest("invalid token")
     user = (await _ask(base_url, "user", token, _User))[0]
-    if not is_key(user.login):  # it goes into the alias, and through it into policies' templates
+    if not is_key(user.login):  # it becomes the alias name, which policy templates use
         raise PermissionDenied
     organizations = await _ask_all(base_url, "user/orgs", token, list[Organization])
     return Caller(user.login, organizations, await _ask_all(base_url, "user/teams", token, list[Team]))
 
 
 async def organization_id(base_url: str, name: str) -> int:
-    """The number of an organization, which GitHub tells everybody. Raises UpstreamFailed or PermissionDenied."""
+    """Return an organization's ID, which needs no token. Raise UpstreamFailed or PermissionDenied."""
     return (await _ask(base_url, f"orgs/{name}", "", Organization))[0].id
 
 
 async def _ask_all(base_url: str, path: str, token: str, kind: type[list[T]]) -> list[T]:
-    """All pages of a list. The answer says whether there are more, but not where: the token goes nowhere else."""
+    """Fetch all pages of a list. Build each URL locally, so that a Link header cannot send the token elsewhere."""
     found: list[T] = []
     for page in range(1, PAGES_MAX + 1):
         items, has_more = await _ask(base_url, f"{path}?per_page={PAGE}&page={page}", token, kind)
@@ -80,10 +80,10 @@ async def _ask_all(base_url: str, path: str, token: str, kind: type[list[T]]) ->
 
 
 async def _ask(base_url: str, path: str, token: str, kind: type[T]) -> tuple[T, bool]:
-    """One answer, and whether there is another page."""
+    """Return one decoded response, and whether there is a next page."""
     headers = {
         "Accept": "application/vnd.github+json",
-        "User-Agent": "strongroom",  # GitHub answers nobody without a name
+        "User-Agent": "strongroom",  # GitHub rejects requests without a User-Agent
         "X-GitHub-Api-Version": "2022-11-28",
     }
     if token:
@@ -100,7 +100,7 @@ async def _ask(base_url: str, path: str, token: str, kind: type[T]) -> tuple[T, 
 
 
 def _check(answer: web.WebAnswer) -> None:
-    """Raise for what is no success. GitHub tells of limits with 403 too."""
+    """Raise an error for any status but 200. GitHub also uses 403 for rate limits."""
     if answer.status == 200:
         return
     if answer.status == 401:
@@ -113,6 +113,6 @@ def _check(answer: web.WebAnswer) -> None:
 
 
 def _is_limit(answer: web.WebAnswer) -> bool:
-    """Whether GitHub refuses because it was asked too often. The message is all that it always has to say of that."""
+    """Return whether the response is a rate limit error. Sometimes only the message indicates that."""
     told = answer.headers.get("x-ratelimit-remaining") == "0" or "retry-after" in answer.headers
     return answer.status == 429 or (answer.status == 403 and (told or b"rate limit" in answer.body.lower()))

@@ -1,4 +1,4 @@
-"""Which organization's members may log in, and with what."""
+"""Configure the organization whose members may log in, and their token parameters."""
 
 from typing import Any, Final
 
@@ -20,13 +20,13 @@ NO_ID: Final = (
 
 
 def _describe(config: Config) -> dict[str, Any]:
-    """The organization, and the token parameters of all logins."""
+    """Return the configuration in API format."""
     named = {name: getattr(config, name) for name in ("organization", "organization_id", "base_url")}
     return named | config.token.describe()
 
 
 async def write(engine: GitHubEngine, request: Request) -> Response | None:
-    """Set what is given. GitHub is asked for the organization's number if nobody tells it."""
+    """Update the provided fields. Look up the organization ID on GitHub if it is not known."""
     before = engine.config() or Config(organization="")
     named = request.fields.get("organization", before.organization)
     if not is_key(named):
@@ -51,7 +51,7 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
 
 
 def _checked_url(url: str) -> str:
-    """The address with the slash at its end that Vault shows; "" for GitHub itself. Raises BadRequest."""
+    """Return the URL with a trailing slash, as Vault does, or "" for github.com. Raise BadRequest if it is invalid."""
     try:
         return web.base_address(url) + "/" if url else ""
     except ValueError as error:
@@ -59,7 +59,7 @@ def _checked_url(url: str) -> str:
 
 
 async def remember_id(engine: GitHubEngine, config: Config, number: int) -> None:
-    """Keep the number that the organization's name had at the first login, unless somebody set one meanwhile."""
+    """Store the organization ID seen at the first login, unless the configuration has changed in the meantime."""
     with engine.view.transaction() as tx:
         if CONFIG.get(tx) == config:
             CONFIG.put(tx, "", config, msgspec.structs.replace(config, organization_id=number))

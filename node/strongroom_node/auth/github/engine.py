@@ -1,4 +1,4 @@
-"""One github mount, and what it keeps."""
+"""A github mount and its stored records."""
 
 import re
 from collections.abc import Iterable
@@ -12,13 +12,13 @@ from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams, sanitize_policies
 
 EVERYBODY: Final = "default"
-"""The entry of a map whose policies every member gets, as in Vault."""
+"""The map entry whose policies apply to every member, as in Vault."""
 
 _KEY: Final = re.compile(r"[\w-]{1,256}", re.ASCII)
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The organization that users must be members of. `organization_id` is 0 until somebody told it."""
+    """The organization that users must be members of. `organization_id` is 0 until it is known."""
 
     organization: str
     organization_id: int = 0
@@ -27,7 +27,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def is_key(name: str) -> bool:
-    """True for what can be a login or the slug of a team; a team's name often cannot."""
+    """Return whether a string is a valid login or team slug. A team's display name often is not."""
     return _KEY.fullmatch(name) is not None
 
 
@@ -38,7 +38,7 @@ def _checked_key(name: str) -> str:
 
 
 def _policies(folder: str) -> Records[str]:
-    """Policies by name, as somebody wrote them: with commas between them."""
+    """Declare a map from names to comma-separated policy lists, which are stored as written."""
     return Records(folder, str, field="key", key=_checked_key, encode=str.encode, decode=bytes.decode)
 
 
@@ -51,16 +51,16 @@ class GitHubEngine(Engine):
     """A github mount."""
 
     def config(self) -> Config | None:
-        """The organization, once somebody named it."""
+        """Return the configuration, or None if the mount is not configured."""
         return CONFIG.get(self.view)
 
     def mapped(self, teams: Iterable[str], user: str) -> dict[str, str]:
-        """The entries of the maps for a member of these teams, by storage key."""
+        """Return the map entries that apply to this user and these teams, by storage key."""
         names = [(TEAMS, name) for name in (EVERYBODY, *teams)] + [(USERS, name) for name in (EVERYBODY, user)]
         found = {each.folder + name.lower(): each.get(self.view, name.lower()) for each, name in names if is_key(name)}
         return {key: text for key, text in found.items() if text}
 
 
 def policies_in(texts: Iterable[str]) -> tuple[str, ...]:
-    """The policies that entries of the maps name."""
+    """Return the policy names in these map entries."""
     return sanitize_policies([policy for text in texts for policy in text.split(",")])

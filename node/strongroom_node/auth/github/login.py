@@ -1,4 +1,4 @@
-"""Logging in, and renewing what a login gave: both ask GitHub."""
+"""GitHub login and token renewal. Both query GitHub."""
 
 from msgspec.structs import replace
 
@@ -14,7 +14,7 @@ from strongroom_node.sdk.response import Response
 
 
 async def login(engine: GitHubEngine, request: Request) -> Response | None:
-    """Ask GitHub who the caller is, and give what the maps say."""
+    """Identify the caller through GitHub, and grant the policies from the team and user maps."""
     token = str(request.get("token", ""))
     if not token:
         raise BadRequest("missing token")
@@ -29,7 +29,7 @@ async def login(engine: GitHubEngine, request: Request) -> Response | None:
 
 
 async def _verified(engine: GitHubEngine, config: Config, request: Request, token: str) -> Login:
-    """The answer to a login with this token. Raises PermissionDenied for whoever is no member."""
+    """Build the login for a GitHub token. Raise PermissionDenied unless its owner is in the organization."""
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
     caller = await who_is(config.base_url, token)
@@ -64,7 +64,7 @@ async def _verified(engine: GitHubEngine, config: Config, request: Request, toke
 
 
 async def renew(engine: GitHubEngine, request: Request) -> Response | None:
-    """Ask GitHub again: whoever left the organization, or another team, gets no renewal."""
+    """Verify the user with GitHub again. Deny the renewal if they left the organization or their policies changed."""
     token, config = request.auth, engine.config()
     if token is None or config is None:
         raise BadRequest("failed to renew entry: the configuration is gone")

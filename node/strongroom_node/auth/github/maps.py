@@ -1,4 +1,4 @@
-"""Policies of teams and of users."""
+"""Paths that map teams and users to policies."""
 
 from dataclasses import replace
 from typing import Final

@@ -1,4 +1,4 @@
-"""The jwt and oidc auth methods, one under two names: tokens signed elsewhere, and logins at an OpenID provider."""
+"""The JWT/OIDC auth method, mounted as `jwt` or `oidc`: log in with a signed JWT or through an OIDC provider."""
 
 from strongroom_node.auth.jwt import config, login, oidc, roles
 from strongroom_node.auth.jwt.engine import JWTEngine

@@ -1,4 +1,4 @@
-"""What a role demands of a token's claims, and what it makes of them. Nothing here asks anybody or keeps anything."""
+"""Validate a JWT's claims against a role and map them to a login. No I/O and no state."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -12,15 +12,15 @@ from strongroom_node.sdk.globs import matches_any
 from strongroom_node.sdk.login import Login
 
 LEEWAY_SECONDS: Final = 150.0
-"""How long a token lives that does not say: after its beginning, or before its end."""
+"""Default validity of a token without `exp` (counted from its start) or without a start (counted back from `exp`)."""
 SKEW_SECONDS: Final = 60.0
-"""By how much clocks may differ."""
+"""Default allowance for clock skew."""
 
 Claims = Mapping[str, Any]
 
 
 class Expected(NamedTuple):
-    """What a token must say. Empty values demand nothing."""
+    """The required issuer, subject and audiences. An empty issuer or subject is not checked."""
 
     issuer: str = ""
     subject: str = ""
@@ -28,7 +28,7 @@ class Expected(NamedTuple):
 
 
 def check(claims: Claims, expected: Expected, role: Role, now: float) -> None:
-    """Raise BadRequest unless the token is of today, from the issuer, about the subject and meant for us."""
+    """Raise BadRequest unless the token is currently valid and has the expected issuer, subject and audience."""
     if expected.issuer and claims.get("iss") != expected.issuer:
         raise _invalid("invalid issuer (iss) claim")
     if expected.subject and claims.get("sub") != expected.subject:
@@ -42,7 +42,7 @@ def check(claims: Claims, expected: Expected, role: Role, now: float) -> None:
 
 
 def audiences_of(claims: Claims) -> list[str]:
-    """For whom the token is. Raises BadRequest for what cannot be an audience."""
+    """Return the `aud` claim as a list. Raise BadRequest if it is malformed."""
     found = claims.get("aud", [])
     listed = [found] if isinstance(found, str) else found
     if not isinstance(listed, list) or not all(isinstance(name, str) for name in listed):
@@ -66,14 +66,14 @@ def _check_times(claims: Claims, role: Role, now: float) -> None:
 
 
 def check_age(claims: Claims, role: Role, now: float) -> None:
-    """Raise BadRequest if the user proved who they are longer ago than the role allows, or nobody knows when."""
+    """Raise BadRequest if the role sets `max_age` and `auth_time` is older than that, or missing."""
     proved = _time(claims, "auth_time")
     if role.max_age and now - proved > role.max_age + _leeway(role.clock_skew_leeway, SKEW_SECONDS):
         raise _invalid("the user has to log in at the provider again (auth_time)")
 
 
 def _time(claims: Claims, name: str) -> float:
-    """Unix seconds, 0 if the claim is missing. Raises BadRequest for what is no time."""
+    """Return a time claim in Unix seconds, or 0 if it is missing. Raise BadRequest if it is not a valid time."""
     found = claims.get(name, 0)
     if isinstance(found, bool) or not isinstance(found, int | float) or not 0 <= found < 1 << 53:
         raise _invalid(f"invalid {name} claim")
@@ -81,7 +81,7 @@ def _time(claims: Claims, name: str) -> float:
 
 
 def _leeway(configured: float, default: float) -> float:
-    """As configured; 0 means the default, a negative one none at all."""
+    """Return the effective leeway: 0 selects the default, and a negative value disables the leeway."""
     return max(configured, 0.0) if configured else default
 
 
@@ -90,7 +90,7 @@ def _invalid(reason: str) -> BadRequest:
 
 
 def find(claims: Claims, name: str) -> Any:
-    """A claim by its name, or by a JSON pointer (RFC 6901), which begins with a slash; None if there is none."""
+    """Return a claim by name, or by JSON pointer (RFC 6901) if the name starts with a slash. Return None if absent."""
     if not name.startswith("/"):
         return claims.get(name)
     found: Any = claims
@@ -123,7 +123,7 @@ def _split_pointer(pointer: str) -> list[str]:
 
 
 def check_bound(claims: Claims, role: Role) -> None:
-    """Raise BadRequest unless each bound claim has one of its values; of a list of values one suffices."""
+    """Raise BadRequest unless each bound claim has an allowed value. For a list claim, one match is enough."""
     for name, bound in role.bound_claims.items():
         found = find(claims, name)
         if found is None:
@@ -144,7 +144,7 @@ def _listed(value: Any) -> list[Any]:
 
 
 def _is_same(one: Any, other: Any) -> bool:
-    """Equal, and not merely because Python takes true for 1."""
+    """Compare two values without treating True as equal to 1."""
     return isinstance(one, bool) == isinstance(other, bool) and bool(one == other)
 
 
@@ -179,7 +179,7 @@ def login(claims: Claims, name: str, role: Role, provider: str = "") -> Login:
 
 
 _SEPARATORS: Final = {"ibmisam": " ", "secureauth": ","}
-"""Providers that give groups as one text, and what stands between the names."""
+"""Providers that return groups as a single string, and the separator that each uses."""
 
 
 def _groups(claims: Claims, name: str, provider: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""Configuring a mount: where the keys come from."""
+"""Configure a jwt or oidc mount: its source of signing keys and its OIDC client."""
 
 import asyncio
 from typing import Annotated, Any, ClassVar, Final, NotRequired, TypedDict
@@ -139,7 +139,7 @@ _KEYS_INSIDE: Final = (
     ": its document names keys at an address inside, which only the operator may name; set jwks_url and jwks_ca_pem to "
     "where they are, instead of oidc_discovery_url"
 )
-"""So it is with Kubernetes, whose API server names the address that it has in the cluster."""
+"""This happens with Kubernetes, whose API server advertises its cluster-internal address."""
 
 
 _FIELDS: Final[dict[str, Field]] = {

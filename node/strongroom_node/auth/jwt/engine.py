@@ -1,4 +1,4 @@
-"""One jwt or oidc mount: its configuration, its roles, and what it knows of the provider."""
+"""A jwt or oidc mount: its configuration, its roles and its cached provider data."""
 
 import asyncio
 from collections.abc import Sequence
@@ -23,16 +23,16 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.web import WebFailed
 
 EXCHANGES_MAX: Final = 16
-"""Codes that are exchanged at a time: made-up ones cannot make us flood the provider."""
+"""Maximum number of concurrent code exchanges, so that forged codes cannot make this node flood the provider."""
 _KEYS_PER_TURN: Final = 10
-"""Of those that a token may be signed with. Each takes up to 0.2 ms, and other requests must have their turn."""
+"""Number of keys tried before yielding to other requests. Each signature check takes up to 0.2 ms."""
 
 
 class Issuer:
-    """Whoever signs the tokens of one configuration: keys that it holds, or a provider that is asked for them."""
+    """The token issuer of one configuration: static public keys, or key sets fetched from a provider."""
 
     def __init__(self, engine: "JWTEngine", config: Config) -> None:
-        """Nobody is asked yet."""
+        """Send no request yet."""
         now = engine.system.now
         self.config = config
         self.provider = Provider(config)
@@ -48,10 +48,10 @@ class Issuer:
         self._google = GoogleDirectory(settings, engine.system) if isinstance(settings, GoogleSettings) else None
 
     async def claims(self, text: str, default: tuple[str, ...] = ALGORITHMS) -> dict[str, Any]:
-        """Verify a token's signature and return its claims. Raises BadRequest, or UpstreamFailed.
+        """Verify a token's signature and return its claims. Raises BadRequest or UpstreamFailed.
 
-        Keys are fetched again if the token names an unknown key, or names none and no cached key fits.
-        An unreachable key set does not block the tokens of the others.
+        Keys are fetched again if the token names an unknown key, or names none and no cached key verifies it. An
+        unreachable key set does not block the tokens of the others.
         """
         token = SignedToken(text)
         algorithms = self.config.jwt_supported_algs or default
@@ -70,7 +70,10 @@ class Issuer:
         raise failure or BadRequest("error validating token: no known key successfully validated the token signature")
 
     async def extend_claims(self, claims: Claims, role: Role, access_token: str, *, is_callers_token: bool) -> Claims:
-        """Add what the provider's directory knows of the user, so that `bound_claims` sees it. Raises BadRequest."""
+        """Add user data from the provider's directory to the claims, for `bound_claims`.
+
+        Raise BadRequest on failure.
+        """
         try:
             if self._entra is not None:
                 return await self._entra.extend(claims, role, access_token, is_callers_token=is_callers_token)
@@ -91,7 +94,7 @@ def parse_provider_config(config: Config) -> EntraSettings | GoogleSettings | No
 
 
 async def _signed(token: SignedToken, keys: Sequence[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:
-    """What a token says, if one of the keys signed it."""
+    """Return a token's claims if one of the keys verifies its signature, else None."""
     for at in range(0, len(keys), _KEYS_PER_TURN):
         found = token.claims(keys[at : at + _KEYS_PER_TURN], algorithms)
         if found is not None:
@@ -104,12 +107,12 @@ class JWTEngine(Engine):
     """A jwt or oidc mount: the configuration at `config`, roles at `role/<name>`."""
 
     def __init__(self, context: MountContext) -> None:
-        """What is known of the provider is a cache, and goes with the configuration it was asked under."""
+        """Start with no cached issuer. The cache is discarded whenever the configuration changes."""
         super().__init__(context)
         self._issuer: Issuer | None = None
 
     def issuer(self) -> Issuer:
-        """Who signs the tokens of this mount. Raises BadRequest if that is not configured."""
+        """Return the token issuer of this mount. Raise BadRequest if the mount is not configured."""
         config = CONFIG.get(self.view)
         if config is None:
             raise BadRequest("could not load configuration")
@@ -118,19 +121,22 @@ class JWTEngine(Engine):
         return self._issuer
 
     def role(self, name: str) -> Role | None:
-        """A role by its lower-cased name."""
+        """Return the role with this lowercase name, or None."""
         return ROLES.get(self.view, name)
 
     def require_unchanged(self, issuer: Issuer, name: str, role: Role) -> None:
-        """Raise BadRequest if a login's role or issuer is another by now: the provider may take long to answer."""
+        """Raise BadRequest if the role or configuration changed while a login was waiting for the provider."""
         require_unchanged((issuer.config, role), (self.issuer().config, self.role(name)))
 
     def asked_role(self, request: Request) -> str:
-        """The name of the role that a login names, or of the default one. Raises BadRequest."""
+        """Return the name of the requested or default role.
+
+        Raise BadRequest if the default is needed but unreadable.
+        """
         return str(request.get("role", "") or self.issuer().config.default_role).lower()
 
     def role_of_login(self, request: Request) -> tuple[str, Role]:
-        """The role that a login names, or the default one. Raises BadRequest."""
+        """Return the requested or default role with its name. Raise BadRequest if there is none."""
         name = self.asked_role(request)
         if not name:
             raise BadRequest("missing role")

@@ -44,7 +44,7 @@ class _MemberObjects(msgspec.Struct):
 
 
 class EntraDirectory:
-    """Calls Graph with the access token of the user who logs in."""
+    """A Microsoft Graph client that uses the access token of the user who is logging in."""
 
     def __init__(self, settings: EntraSettings, tls: ssl.SSLContext | None) -> None:
         """`tls` trusts `oidc_discovery_ca_pem`, which Vault also applies to Graph."""

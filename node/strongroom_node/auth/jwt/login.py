@@ -1,4 +1,4 @@
-"""Logging in with a signed token, and renewing what a login gave."""
+"""JWT login and token renewal."""
 
 from strongroom_node.auth.jwt import claims
 from strongroom_node.auth.jwt.claims import Expected
@@ -12,7 +12,7 @@ from strongroom_node.sdk.response import Response
 
 
 async def login(engine: JWTEngine, request: Request) -> Response | None:
-    """Check the token against its issuer's keys, then against the role."""
+    """Verify the JWT's signature with the issuer's keys, then validate its claims against the role."""
     issuer = engine.issuer()
     name, role = engine.role_of_login(request)
     if role.role_type == "oidc":
@@ -32,7 +32,7 @@ async def login(engine: JWTEngine, request: Request) -> Response | None:
 
 
 async def renew(engine: JWTEngine, request: Request) -> Response | None:
-    """Answer the renewal of a token with the role's present durations. Raises BadRequest if the role is gone."""
+    """Renew a token with the role's current TTLs. Raise BadRequest if the role no longer exists."""
     token = request.auth
     role = None if token is None else engine.role(token.meta.get("role", ""))
     if token is None or role is None:

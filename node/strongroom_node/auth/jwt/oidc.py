@@ -1,6 +1,6 @@
-"""Logins at an OpenID provider: where to send the browser, and what it brings back.
+"""OIDC login: the authorization URL and the callback.
 
-Sections are those of OpenID Connect Core 1.0.
+Section numbers refer to OpenID Connect Core 1.0.
 """
 
 import hmac
@@ -27,14 +27,14 @@ from strongroom_node.sdk.web import WebFailed
 
 FAILED: Final = "Vault login failed."
 UNVERIFIED: Final = "Token verification failed."
-"""Vault's browser pages look for these words."""
+"""Vault's browser pages match these strings."""
 EXPIRED: Final = f"{FAILED} Expired or missing OAuth state."
 
 _log = structlog.get_logger("jwt")
 
 
 async def auth_url(engine: JWTEngine, request: Request) -> Response | None:
-    """Where the browser goes to log in. Empty for a role or address that is not allowed; the log has the reason."""
+    """Return the authorization URL. If the role or redirect URI is not allowed, log that and return an empty URL."""
     issuer = engine.issuer()
     config = issuer.config
     if not config.oidc_client_id:
@@ -67,7 +67,7 @@ async def auth_url(engine: JWTEngine, request: Request) -> Response | None:
 
 
 async def callback(engine: JWTEngine, request: Request) -> Response | None:
-    """Finish a login with what the browser brought back, once."""
+    """Complete a login from the provider's redirect. Each state can be used only once."""
     issuer = engine.issuer()
     begun, role = _begun(engine, issuer, request)
     given = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
@@ -89,7 +89,7 @@ async def callback(engine: JWTEngine, request: Request) -> Response | None:
 
 
 def role_of_login(engine: JWTEngine, request: Request) -> str:
-    """The role that a login is with, or that the login began with which a browser comes back from."""
+    """Return the name of a login's role: from the state in a callback, otherwise the requested or default role."""
     begun = None
     if text := str(request.get("state", "")):
         begun = state.read(engine.issuer().config.state_key, text, engine.system.now())
@@ -97,7 +97,7 @@ def role_of_login(engine: JWTEngine, request: Request) -> str:
 
 
 async def posted(engine: JWTEngine, request: Request) -> Response | None:
-    """Keep an ID token that the provider had the browser post, for the `callback` that follows."""
+    """Store an ID token that arrives by `form_post`, for the `callback` request that follows."""
     issuer = engine.issuer()
     if issuer.config.oidc_response_mode != "form_post":
         raise UnsupportedOperation(verbs=["GET"])
@@ -113,7 +113,10 @@ async def posted(engine: JWTEngine, request: Request) -> Response | None:
 
 
 def _begun(engine: JWTEngine, issuer: Issuer, request: Request) -> tuple[State, Role]:
-    """The login that a request goes on with. Raises BadRequest, or PermissionDenied for the wrong address."""
+    """Return the state and role of the login that a request continues.
+
+    Raises BadRequest for an invalid state or role, or PermissionDenied for an address outside the bound CIDRs.
+    """
     begun = state.read(issuer.config.state_key, str(request.get("state", "")), engine.system.now())
     if begun is None or engine.view.get(begun.place) == b"":
         raise BadRequest(EXPIRED)
@@ -150,7 +153,7 @@ async def _redeem(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, c
 
 
 async def _verified(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, token: str) -> dict[str, Any]:
-    """Claims of an ID token that was made for this login (section 3.1.3.7). Raises BadRequest."""
+    """Return the claims of an ID token issued for this login (section 3.1.3.7). Raise BadRequest if it is invalid."""
     if not token:
         raise BadRequest(f"{UNVERIFIED} No id_token found in response.")
     found = await issuer.claims(token, ("RS256",))
@@ -176,7 +179,7 @@ def _verifier(issuer: Issuer, begun: State) -> str:
 
 
 async def sweep(engine: JWTEngine) -> None:
-    """Forget logins that could not be repeated any more."""
+    """Delete the records of logins whose state has expired and can no longer be replayed."""
     await state.sweep(engine.view, engine.system.now())
 
 
@@ -201,7 +204,7 @@ PATHS = (
         where=Where.ANY,
         help="Get the address at which a user logs in.",
     ),
-    # A code is good for one question to the provider, so the node that asks must be the one that may write.
+    # An authorization code can be exchanged only once, so the node that exchanges it must be able to write.
     Path(
         "oidc/callback",
         fields={name: replace(field, query=True) for name, field in _STATE_FIELDS.items()},

@@ -1,4 +1,4 @@
-"""Questions to an OpenID provider: its document, its keys, a code for tokens, and what it knows of a user."""
+"""Requests to an OIDC provider: discovery, JWKS, code exchange and UserInfo."""
 
 import re
 import ssl
@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 
 class Metadata(msgspec.Struct, frozen=True, kw_only=True):
-    """A provider's own document (OpenID Connect Discovery 1.0, section 3), as far as it is needed."""
+    """The required subset of a provider's discovery document (OpenID Connect Discovery 1.0, section 3)."""
 
     issuer: str
     jwks_uri: str
@@ -32,13 +32,14 @@ class Metadata(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Provider:
-    """Speaks to the provider of one configuration. Every method may raise WebFailed.
+    """A client for the provider of one configuration. Every method may raise WebFailed.
 
-    Addresses that the provider's document names are asked as `sdk.web` allows: none that lead further inside.
+    URLs from the discovery document are subject to the SSRF check of `sdk.web`: they may not point to a more internal
+    network than the document's own.
     """
 
     def __init__(self, config: Config) -> None:
-        """Nothing is asked yet."""
+        """Send no request yet."""
         self._config = config
         self._document = config.oidc_discovery_url.rstrip("/") + WELL_KNOWN if config.oidc_discovery_url else ""
         authority = config.oidc_discovery_ca_pem if self._document else config.jwks_ca_pem
@@ -46,7 +47,7 @@ class Provider:
         self.tls: ssl.SSLContext | None = trusting(authority) if authority and is_asked else None
 
     async def metadata(self) -> Metadata:
-        """The provider's document, which must be about the issuer that the operator named."""
+        """Fetch the discovery document, and check that its issuer is the configured one."""
         found = await self._json("GET", self._document)
         try:
             metadata = msgspec.convert(found, Metadata)
@@ -61,7 +62,7 @@ class Provider:
         return metadata
 
     async def keys(self) -> tuple[Key, ...]:
-        """The keys that the provider signs with now."""
+        """Fetch the provider's current signing keys."""
         url = self._config.jwks_url or (await self.metadata()).jwks_uri
         try:
             return keys_of_set(await self._json("GET", url))
@@ -69,7 +70,7 @@ class Provider:
             raise WebFailed("the answer is no set of keys") from None
 
     async def exchange(self, metadata: Metadata, code: str, redirect_uri: str, verifier: str) -> dict[str, Any]:
-        """Tokens for an authorization code (RFC 6749, section 4.1.3, with RFC 7636)."""
+        """Exchange an authorization code for tokens (RFC 6749, section 4.1.3, with PKCE from RFC 7636)."""
         config = self._config
         form = {
             "grant_type": "authorization_code",
@@ -87,7 +88,7 @@ class Provider:
         return found if isinstance(found, dict) else {}
 
     async def user(self, metadata: Metadata, access_token: str) -> dict[str, Any]:
-        """What the provider tells of a user beside the ID token."""
+        """Fetch the user's claims from the UserInfo endpoint."""
         found = await self._json("GET", metadata.userinfo_endpoint, {"Authorization": f"Bearer {access_token}"})
         return found if isinstance(found, dict) else {}
 
@@ -120,7 +121,7 @@ async def request_json(
 
 
 def _error_code(body: bytes) -> str:
-    """The provider's short word for what is wrong, if it has one; nothing else it says is repeated."""
+    """Return the provider's error code as a message suffix, or "". No other part of its response is echoed."""
     try:
         code = msgspec.json.decode(body, type=dict[str, Any]).get("error")
     except (msgspec.MsgspecError, UnicodeError, RecursionError):

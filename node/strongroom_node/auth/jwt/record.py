@@ -1,4 +1,4 @@
-"""What is stored: the mount's configuration, and its roles. Durations are seconds."""
+"""The stored configuration and roles of a jwt or oidc mount. Durations are in seconds."""
 
 from typing import Any, Final
 
@@ -9,10 +9,10 @@ from strongroom_node.sdk.token_fields import TokenParams
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Where the keys come from, and who we are to the provider.
+    """The source of signing keys, and the OIDC client credentials.
 
-    `state_key` authenticates what browsers carry between the two halves of a login. A new configuration brings a new
-    one, so that no login goes on under another configuration than it began.
+    `state_key` authenticates the OAuth state that a browser carries from the authorization URL to the callback. Each
+    configuration write generates a new key, so that a login cannot finish under a different configuration.
     """
 
     state_key: bytes
@@ -33,7 +33,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     jwks_pairs: tuple[dict[str, Any], ...] = ()
 
     def __repr__(self) -> str:
-        """Without keys and secrets."""
+        """Omit keys and secrets."""
         return f"<Config {self.oidc_discovery_url or self.jwks_url or 'of several keys'}>"
 
     def split_by_key_set(self) -> "list[Config]":
@@ -47,12 +47,12 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def provider(self) -> str:
-        """The name of a provider with ways of its own; usually empty."""
+        """Return the name of a provider that needs special handling; usually empty."""
         return str(self.provider_config.get("provider", ""))
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a role demands of a token, what it reads out of it, and what it gives."""
+    """A role: its constraints on claims, its claim mappings and its token parameters."""
 
     role_type: str
     user_claim: str

@@ -1,4 +1,4 @@
-"""A cache of a provider's answers, so that a flood of logins causes no flood of requests."""
+"""A cache of provider responses, so that a flood of logins does not cause a flood of requests."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -8,20 +8,20 @@ from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.web import WebFailed
 
 FRESH_SECONDS: Final = 600.0
-"""A key that the provider has withdrawn is trusted so long at most, while the provider answers."""
+"""Cache TTL, which bounds how long a withdrawn key is trusted while the provider is reachable."""
 KEPT_SECONDS: Final = 3600.0
-"""While it does not answer, what it said last is good for so long."""
+"""Maximum age of a cached response that is still used while the provider is unreachable."""
 PAUSE_SECONDS: Final = 5.0
-"""Between two questions, whatever is asked of us: made-up keys in tokens make us ask twelve times a minute at most."""
+"""Minimum interval between requests. Tokens with forged key IDs cause at most twelve requests a minute."""
 
 T = TypeVar("T")
 
 
 class Remembered(Generic[T]):
-    """One answer of one provider. `ask` gets it and may raise WebFailed; `now` gives Unix seconds."""
+    """One cached provider response. `ask` fetches it and may raise WebFailed; `now` returns Unix seconds."""
 
     def __init__(self, ask: Callable[[], Awaitable[T]], now: Callable[[], float]) -> None:
-        """Nothing is asked before it is needed."""
+        """Start empty. The first `get` fetches the response."""
         self._ask = ask
         self._now = now
         self._known: T | None = None
@@ -31,19 +31,20 @@ class Remembered(Generic[T]):
 
     @property
     def cached(self) -> T | None:
-        """The latest response, however old it is."""
+        """Return the latest response, however old it is."""
         return self._known
 
     async def get(self, is_enough: Callable[[T], bool] = lambda _: True) -> T:
-        """The answer; a new one if it is old or not enough, unless that was asked for just now.
+        """Return the response, refreshing it first if it is stale or fails `is_enough`.
 
-        Raises UpstreamFailed if there is none, or only one that is too old.
+        The refresh is skipped if one was attempted within PAUSE_SECONDS. Raises UpstreamFailed if there is no response,
+        or only one older than KEPT_SECONDS.
         """
         known = self._good()
         lacks = known is None or not is_enough(known)
         is_old = self._now() - self._known_at >= FRESH_SECONDS
         if lacks or (is_old and not self._asking.locked()):
-            async with self._asking:  # who waited here finds what the first one got
+            async with self._asking:  # waiters reuse the first caller's result
                 if abs(self._now() - self._asked_at) >= PAUSE_SECONDS:
                     await self._renew()
         known = self._good()
@@ -52,7 +53,7 @@ class Remembered(Generic[T]):
         return known
 
     def _good(self) -> T | None:
-        """The last answer, unless it is too old to be used."""
+        """Return the latest response, or None if it is too old to use."""
         return self._known if self._now() - self._known_at < KEPT_SECONDS else None
 
     async def _renew(self) -> None:

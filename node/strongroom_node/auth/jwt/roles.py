@@ -1,4 +1,4 @@
-"""Making, reading and changing roles."""
+"""Create, read and update roles of the JWT/OIDC auth method."""
 
 from typing import Any, Final
 
@@ -36,7 +36,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "user_claim_json_pointer": Bool("Whether user_claim is a JSON pointer."),
     "verbose_oidc_logging": Bool("Log the names of the claims that arrive, at level debug."),
 }
-"""Those of a role that are stored as they are given; lists and maps that are empty are shown as null."""
+"""The role fields that are stored as provided. Empty lists and maps are returned as null."""
 
 _NULL_IF_EMPTY: Final = ("allowed_redirect_uris", "bound_audiences", "bound_claims", "claim_mappings", "oidc_scopes")
 _DURATIONS: Final = ("clock_skew_leeway", "expiration_leeway", "max_age", "not_before_leeway")
@@ -50,13 +50,13 @@ def _describe(role: Role) -> dict[str, Any]:
 
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
-    """Make a role, or change what is given. Without `role_type` it becomes one for OIDC again, as in Vault."""
+    """Create a role or update the provided fields. As in Vault, omitting `role_type` resets it to `oidc`."""
     role = await ROLES.change(engine, request, _changed)
     return Response(warnings=[VERBOSE]) if role.verbose_oidc_logging else None
 
 
 def _changed(before: Role | None, request: Request) -> Role:
-    """The role with what the request gives. Raises BadRequest for what cannot be, alone or together."""
+    """Return the role updated with the request's fields. Raise BadRequest for invalid values or combinations."""
     role = before or Role(role_type="", user_claim="")
     role = updated(role, request, role_type=request.get("role_type") or "oidc")
     if not role.user_claim:

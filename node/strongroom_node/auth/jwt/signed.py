@@ -1,7 +1,7 @@
-"""Signed tokens (JWS, RFC 7515): reading them, and checking the signature against keys that are known.
+"""Parse signed tokens (JWS, RFC 7515) and verify their signatures with known keys.
 
-Nothing in a token says how it is checked: the algorithms are ours, all of them asymmetric, and a key serves its own
-kind only. So a public key is never an HMAC secret, and `none` is no algorithm.
+A token cannot choose how it is verified: the allowed algorithms are all asymmetric, and a key is used only with
+algorithms of its own type. A public key is therefore never used as an HMAC secret, and `none` is never accepted.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,29 +18,29 @@ from strongroom_node.sdk.certificates import read_public_key
 from strongroom_node.sdk.errors import BadRequest
 
 if TYPE_CHECKING:
-    from joserfc._rfc7515.model import JWSAlgModel  # the library names this type nowhere else
+    from joserfc._rfc7515.model import JWSAlgModel  # the library has no public name for this type
 
 _ED25519: Final = frozenset({"EdDSA", "Ed25519"})
-"""Two names of one signature: RFC 9864 gave it the second, and issuers use both."""
+"""Two names for one algorithm. RFC 9864 introduced the second, and issuers use both."""
 
 ALGORITHMS: Final = (
     *("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"),
     *sorted(_ED25519),
 )
 TOKEN_CHARACTERS_MAX: Final = 128 * 1024
-"""A token with ten thousand group names stays below."""
+"""Large enough for a token with ten thousand group names."""
 KEYS_MAX: Final = 100
-"""Of one provider; a token that names no key is tried with each of them."""
+"""Limit per key set. A token without a key ID is tried against every key."""
 RSA_BITS_MIN: Final = 2048
-_RSA_MODULUS_CHARACTERS_MIN: Final = 342  # as many bits in base64url
+_RSA_MODULUS_CHARACTERS_MIN: Final = 342  # RSA_BITS_MIN in base64url characters
 
 
 class _Registry(JWSRegistry):
-    max_header_length = 16 * 1024  # some issuers put their certificates there
+    max_header_length = 16 * 1024  # some issuers embed their certificates in the header
     max_payload_length = TOKEN_CHARACTERS_MAX
 
     def get_alg(self, name: str) -> "JWSAlgModel":
-        """Without the library's remark that RFC 9864 gives EdDSA another name: issuers use the old one."""
+        """Return an allowed algorithm, without the library's warning that RFC 9864 renames EdDSA: issuers use it."""
         if name not in (self.allowed or ()):
             raise UnsupportedAlgorithmError
         return self.algorithms[name]
@@ -50,10 +50,10 @@ _READING: Final = _Registry()
 
 
 class SignedToken:
-    """A token whose signature nobody has checked yet. `claims` gives nothing away before that."""
+    """An unverified JWT. `claims` returns its contents only after verifying the signature."""
 
     def __init__(self, text: str) -> None:
-        """Take it apart. Raises BadRequest."""
+        """Parse the token. Raise BadRequest if it is malformed or too long."""
         if len(text) > TOKEN_CHARACTERS_MAX:
             raise BadRequest(f"error validating token: it has more than {TOKEN_CHARACTERS_MAX} characters")
         try:
@@ -64,7 +64,7 @@ class SignedToken:
         self.key_id: str = key_id if isinstance(key_id, str) else ""
 
     def claims(self, keys: Iterable[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:
-        """What the token says, if one of the keys signed it with one of the algorithms; else None."""
+        """Return the claims if one of the keys signed the token with one of the algorithms, else None."""
         names = [*algorithms, *_ED25519] if _ED25519.intersection(algorithms) else list(algorithms)
         registry = _Registry(algorithms=names, strict_check_header=False)
         if not any(self._is_signed_by(key, registry) for key in keys):
@@ -75,7 +75,7 @@ class SignedToken:
             raise BadRequest("error validating token: its claims are no JSON object") from None
 
     def names_one_of(self, keys: Iterable[Key]) -> bool:
-        """Whether the token says that one of these signed it. If not, there may be newer ones."""
+        """Return whether the token's key ID matches one of these keys. If not, the keys may be outdated."""
         return bool(self.key_id) and any(key.kid in {None, self.key_id} for key in keys)
 
     def _is_signed_by(self, key: Key, registry: JWSRegistry) -> bool:
@@ -83,12 +83,12 @@ class SignedToken:
             return False
         try:
             return jws.validate_compact(self._parts, key, registry=registry)
-        except (JoseError, ValueError, TypeError):  # another kind of key, algorithm or header
+        except (JoseError, ValueError, TypeError):  # mismatched key type, algorithm or header
             return False
 
 
 def key_of_pem(text: str) -> Key:
-    """A public key, or that of a certificate. Raises ValueError."""
+    """Load a signing key from a PEM public key or certificate. Raise ValueError if it is unsupported."""
     public = read_public_key(text)
     if isinstance(public, rsa.RSAPublicKey) and public.key_size >= RSA_BITS_MIN:
         return RSAKey.import_key(public)
@@ -100,7 +100,7 @@ def key_of_pem(text: str) -> Key:
 
 
 def keys_of_set(document: object) -> tuple[Key, ...]:
-    """The keys of a JWK set (RFC 7517, section 5) that can sign tokens. Raises ValueError if it is no such set."""
+    """Return the signing keys of a JWK set (RFC 7517, section 5). Raise ValueError if the document is not one."""
     listed = document.get("keys") if isinstance(document, Mapping) else None
     if not isinstance(listed, list) or len(listed) > KEYS_MAX:
         raise ValueError("no set of keys")
@@ -108,7 +108,7 @@ def keys_of_set(document: object) -> tuple[Key, ...]:
 
 
 def _key_of_entry(entry: Any) -> Key | None:
-    """A key, or None for one that signs no tokens or is of a kind that is newer than we are, as the RFC asks."""
+    """Import a JWK. Return None for a key that is unsuitable for signatures or of an unknown type, as the RFC asks."""
     try:
         if entry["kty"] == "oct" or (entry["kty"] == "RSA" and len(entry["n"]) < _RSA_MODULUS_CHARACTERS_MIN):
             return None

@@ -1,7 +1,8 @@
-"""The OAuth state of a login in a browser: authenticated, and not stored.
+"""The OAuth state of a browser login, which is authenticated rather than stored.
 
-Anybody may begin a login. If each left something behind, in memory or in the store, strangers could fill it; so the
-state itself says what was begun, and only logins that the provider has confirmed write anything: that they are over.
+Anyone may start a login. If that left data in memory or in the store, unauthenticated clients could fill it. The state
+therefore carries the login's parameters itself. Only a login that the provider has confirmed writes a record, which
+marks it as completed.
 """
 
 import hmac
@@ -16,9 +17,9 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 LOGIN_SECONDS_MAX: Final = 600
-"""Vault's number: for a password, a second factor and a look for the telephone."""
+"""Same value as in Vault; long enough to enter a password, find a phone and pass MFA."""
 STATES: Final = "state/"
-"""`state/<Unix seconds of its end, 16 hexadecimal digits>/<id>`: empty for a login that is over, else its ID token."""
+"""`state/<expiry, Unix seconds as 16 hexadecimal digits>/<id>`: empty once completed, else the posted ID token."""
 CHARACTERS_MAX: Final = 8192
 PAGE: Final = 256
 
@@ -27,7 +28,7 @@ _MAC_BYTES: Final = 32
 
 
 class State(msgspec.Struct, frozen=True, array_like=True):
-    """A login that was begun. `client_nonce` is a hash, empty if the client gave none."""
+    """A login in progress. `client_nonce` is a hash, or empty if the client sent none."""
 
     id: bytes
     expires: int
@@ -37,24 +38,24 @@ class State(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def place(self) -> str:
-        """Where the store says that it is over."""
+        """Return the storage key that marks this login as completed."""
         return f"{STATES}{self.expires:016x}/{self.id.hex()}"
 
 
 def begin(key: bytes, role: str, redirect_uri: str, client_nonce: str, now: float) -> State:
-    """A new login."""
+    """Create the state for a new login."""
     bound = derive(key, "client", client_nonce.encode("utf-8", "surrogatepass")) if client_nonce else ""
     return State(random_bytes(_ID_BYTES), int(now) + LOGIN_SECONDS_MAX, role, redirect_uri, bound)
 
 
 def write(key: bytes, state: State) -> str:
-    """The state as the browser carries it."""
+    """Encode and authenticate a state for the OAuth `state` parameter."""
     packed = msgspec.msgpack.encode(state)
     return encode_base64url(_mac(key, b"state", packed) + packed)
 
 
 def read(key: bytes, text: str, now: float) -> State | None:
-    """The login of a state that we wrote and that has not expired."""
+    """Decode a state parameter. Return None unless it is authentic and unexpired."""
     if len(text) > CHARACTERS_MAX:
         return None
     try:
@@ -69,7 +70,7 @@ def read(key: bytes, text: str, now: float) -> State | None:
 
 
 def derive(key: bytes, purpose: str, value: bytes) -> str:
-    """A secret that only we can make again: a login's nonce and PKCE verifier, and what binds it to its client."""
+    """Derive a secret from the state key: a login's nonce, its PKCE verifier or its client nonce hash."""
     return encode_base64url(_mac(key, purpose.encode(), value))
 
 
@@ -78,7 +79,7 @@ def _mac(key: bytes, purpose: bytes, value: bytes) -> bytes:
 
 
 def finish(tx: Transaction, state: State) -> bool:
-    """Note that a login is over; False if it was already."""
+    """Mark a login as completed. Return False if it already was."""
     if tx.get(state.place) == b"":
         return False
     tx.put(state.place, b"")
@@ -86,7 +87,7 @@ def finish(tx: Transaction, state: State) -> bool:
 
 
 async def sweep(view: StorageView, now: float) -> None:
-    """Forget logins whose state has expired: it is refused by itself."""
+    """Delete the records of logins whose state has expired. An expired state is rejected without them."""
     while places := [place for place in view.walk(STATES, limit=PAGE) if int(place.partition("/")[0], 16) <= now]:
         with view.transaction() as tx:
             for place in places:

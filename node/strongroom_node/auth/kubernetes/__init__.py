@@ -1,4 +1,4 @@
-"""The kubernetes auth method: pods log in with the token of their service account."""
+"""The Kubernetes auth method: pods log in with their service account token."""
 
 from strongroom_node.auth.kubernetes import config, login, roles
 from strongroom_node.auth.kubernetes.engine import KubernetesEngine

@@ -1,4 +1,4 @@
-"""Reads and checks a service account's token, without a request to the cluster."""
+"""Parse and validate a service account token locally, without a request to the cluster."""
 
 import re
 from dataclasses import dataclass
@@ -20,15 +20,15 @@ from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.globs import matches_any
 
 TOKEN_CHARACTERS_MAX: Final = 1 << 14
-"""Several times a token with long names and many audiences."""
+"""Several times the size of a token with long names and many audiences."""
 LEEWAY_SECONDS: Final = 60.0
-"""How far two clocks may be apart, as in Vault."""
+"""Allowance for clock skew, as in Vault."""
 ISSUER_DEFAULT: Final = "kubernetes/serviceaccount"
-"""Of the tokens that stand in secrets, and of all of them before Kubernetes 1.21."""
+"""The issuer of legacy tokens stored in Secrets, and of all tokens before Kubernetes 1.21."""
 ALGORITHMS: Final = ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"]
 
 _OLD: Final = "kubernetes.io/serviceaccount"
-_NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")  # RFC 1123, as Kubernetes wants its names
+_NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")  # RFC 1123, as Kubernetes requires for names
 _UID: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
 
 
@@ -47,7 +47,7 @@ class _Projected(msgspec.Struct, frozen=True):
 
 
 class _Claims(msgspec.Struct, frozen=True):
-    """Tokens made for a pod tell of the account in one object, those that stand in secrets in names with a prefix."""
+    """Token claims. Projected tokens describe the account in one object, legacy tokens in prefixed claims."""
 
     iss: str = ""
     aud: str | tuple[str, ...] = ()
@@ -63,7 +63,7 @@ class _Claims(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A service account. `audiences` are those that its token is for."""
+    """A service account, with the audiences of its token."""
 
     namespace: str
     name: str
@@ -73,9 +73,9 @@ class Account:
 
 
 def read_account(token: str, role: Role, config: Config, now: float) -> Account:
-    """Whom the token names, if nothing in it speaks against a login. Raises PermissionDenied.
+    """Return the token's service account. Raise PermissionDenied if the token fails a local check.
 
-    Without `pem_keys` the signature was not looked at: only the cluster's answer makes this account a known one.
+    Without `pem_keys` the signature is not verified, so the account is authenticated only after the TokenReview.
     """
     claims = _read_claims(token)
     if config.pem_keys and not _is_signed(token, config.pem_keys):
@@ -98,7 +98,7 @@ def read_account(token: str, role: Role, config: Config, now: float) -> Account:
 
 
 def read_again(token: str, now: float) -> Account | None:
-    """Whom a token names that was good at a login; None once it has ended, or is about to."""
+    """Return the account of a token that was valid at login, or None if the token has expired or is about to."""
     claims = _read_claims(token)
     if claims.exp is not None and now + LEEWAY_SECONDS >= claims.exp:
         return None
@@ -119,7 +119,7 @@ def _read_claims(token: str) -> _Claims:
 
 
 def _account_of(claims: _Claims, audiences: tuple[str, ...]) -> Account:
-    """The account, if its names are such as Kubernetes gives: they go into aliases and URLs."""
+    """Return the account if its names are valid in Kubernetes. They are used in aliases and URLs."""
     account = Account(claims.old_namespace, claims.old_name, claims.old_uid, claims.old_secret, audiences)
     if claims.projected is not None:
         named = claims.projected.serviceaccount
@@ -130,7 +130,7 @@ def _account_of(claims: _Claims, audiences: tuple[str, ...]) -> Account:
 
 
 def _is_signed(token: str, pem_keys: tuple[str, ...]) -> bool:
-    """Whether one of the keys made the signature. A key of another kind than the algorithm's is one that did not."""
+    """Return whether one of the keys verifies the signature. A key of the wrong type counts as a mismatch."""
     for pem in pem_keys:
         try:
             jws.deserialize_compact(token, read_key(pem), algorithms=ALGORITHMS)
@@ -142,7 +142,7 @@ def _is_signed(token: str, pem_keys: tuple[str, ...]) -> bool:
 
 @lru_cache(maxsize=64)
 def read_key(pem: str) -> RSAKey | ECKey:
-    """The RSA or ECDSA key of a public key or certificate in PEM. Raises ValueError."""
+    """Load the RSA or ECDSA key from a PEM public key or certificate. Raise ValueError for anything else."""
     key = read_public_key(pem)
     text = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
     if isinstance(key, RSAPublicKey):

@@ -1,4 +1,4 @@
-"""Calls the cluster's API: reviews a token, reads the labels of a namespace."""
+"""Call the Kubernetes API: review tokens, and read namespaces and service accounts."""
 
 import ssl
 from dataclasses import dataclass, field
@@ -16,12 +16,12 @@ from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
 
 T = TypeVar("T")
 POD_FOLDER: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-"""Where Kubernetes keeps a pod's own token, new before the old one ends, and the certificates of its API."""
+"""Where Kubernetes mounts a pod's own token, which it rotates before expiry, and the API's CA certificates."""
 _CALLER: Final = "the token that logs in"
 _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
 trusting = lru_cache(maxsize=32)(web.trusting)
-"""Reading the system's certificates takes some 20 ms."""
+"""Cached because loading the system's CA certificates takes about 20 ms."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class Cluster:
         return answer.body
 
     async def send(self, method: str, path: str, body: bytes | None = None) -> web.WebAnswer:
-        """The answer, whatever it is. Raises UpstreamFailed if there is none."""
+        """Send a request and return the response, whatever its status. Raise UpstreamFailed if there is none."""
         headers = {"Authorization": f"Bearer {self.bearer}", "Accept": "application/json"}
         if body is not None:
             headers["Content-Type"] = "application/json"
@@ -61,7 +61,7 @@ class Cluster:
 
 
 def connect(config: Config, caller: str) -> Cluster:
-    """The API as configured. What is not given is read from the pod each time, as Kubernetes renews it."""
+    """Return an API client. Read unconfigured credentials from the pod each time, because Kubernetes rotates them."""
     bearer, ca_cert = config.reviewer.strip(), config.ca_cert
     if config.is_local_allowed:
         bearer = bearer or _of_pod("token")
@@ -99,9 +99,10 @@ class _Review(msgspec.Struct):
 
 
 async def review(cluster: Cluster, token: str, account: Account, audience: str) -> None:
-    """Have the cluster confirm that the token is good and belongs to the account. Raises PermissionDenied.
+    """Verify with a TokenReview that the token is valid and belongs to the account. Raise PermissionDenied if not.
 
-    An API server that knows nothing of audiences answers without any, and would take tokens that are meant for others.
+    The returned audiences are checked too: an API server without audience support returns none, and would accept tokens
+    intended for other services.
     """
     audiences = (audience,) if audience else account.audiences
     asked = {
@@ -130,7 +131,7 @@ class _Described(msgspec.Struct):
 
 
 async def namespace_labels(cluster: Cluster, namespace: str) -> dict[str, str]:
-    """The labels of a namespace, whose name was checked."""
+    """Return the labels of a namespace. The caller must have validated its name."""
     body = await cluster.call("GET", f"/api/v1/namespaces/{namespace}", "`get` on namespaces")
     return _decoded(body, _Described).metadata.labels
 
@@ -146,7 +147,10 @@ async def fetch_alias_metadata(cluster: Cluster, account: Account) -> dict[str, 
 
 
 async def has_account(cluster: Cluster, namespace: str, name: str, uid: str) -> bool | None:
-    """Whether the account is there, and the same; None if whoever asks may not see accounts. Names were checked."""
+    """Return whether the account exists with this UID, or None if the API denies access to service accounts.
+
+    The caller must have validated the names.
+    """
     answer = await cluster.send("GET", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}")
     if answer.status in {401, 403}:
         return None

@@ -1,4 +1,4 @@
-"""Where the cluster's API is, and what it takes to ask it."""
+"""Configure the address of the Kubernetes API and the credentials for it."""
 
 from typing import Any, Final
 
@@ -10,11 +10,11 @@ from strongroom_node.sdk.fields import Bool, StringList, Text
 from strongroom_node.sdk.request import Request
 
 PEM_KEYS_MAX: Final = 32
-"""A cluster signs with one key, or two while it changes them; each may be tried at every login."""
+"""A cluster signs with one key, or two during a rotation. Every login may try all configured keys."""
 
 
 def _describe(config: Config) -> dict[str, Any]:
-    """The configuration, without the reviewer's token."""
+    """Return the configuration without the token reviewer JWT."""
     return {
         "kubernetes_host": config.host,
         "kubernetes_ca_cert": config.ca_cert,
@@ -28,7 +28,7 @@ def _describe(config: Config) -> dict[str, Any]:
 
 
 def _wanted(_before: Config | None, request: Request) -> Config:
-    """The whole configuration anew, as Vault does: what is not given is at its default again. Raises BadRequest."""
+    """Build a complete new configuration, or raise BadRequest. As in Vault, omitted fields revert to defaults."""
     host, pem_keys = request.get("kubernetes_host", ""), request.get("pem_keys", [])
     if not host:
         raise BadRequest("no host provided")
@@ -53,7 +53,7 @@ def _wanted(_before: Config | None, request: Request) -> Config:
 
 
 def base_of(host: str) -> str:
-    """The address below which the API's paths are: a host alone stands for HTTPS. Raises BadRequest."""
+    """Return the API's base URL, using HTTPS if no scheme is provided. Raise BadRequest if it is invalid."""
     try:
         return web.base_address(host if "://" in host else f"https://{host}")
     except ValueError as error:
@@ -80,6 +80,6 @@ PATHS = CONFIG.paths(
     },
     describe=_describe,
     decide=_wanted,
-    setting=False,  # a write without the token that is not shown removes it, as in Vault
+    setting=False,  # as in Vault, a write that omits the write-only reviewer token removes it
     help="Configure how to reach the cluster's API.",
 )

@@ -1,4 +1,4 @@
-"""One kubernetes mount, and what it keeps."""
+"""A kubernetes mount and its stored records."""
 
 from typing import Final
 
@@ -13,7 +13,7 @@ NAME: Final = "serviceaccount_name"
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How to reach the cluster. `reviewer` is the bearer token for its API; "" for the pod's own, or the caller's."""
+    """Connection settings. `reviewer` is the API bearer token; if empty, the pod's own or the caller's is used."""
 
     host: str
     ca_cert: str = ""
@@ -25,12 +25,12 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     uses_annotations: bool = False
 
     def __repr__(self) -> str:
-        """Without the reviewer's token."""
+        """Omit the token reviewer JWT."""
         return f"<Config of {self.host}>"
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Which service accounts may log in, and with what. Names and namespaces may hold `*`."""
+    """A role: the service accounts that may log in, and their token parameters. Names and namespaces may use `*`."""
 
     names: tuple[str, ...] = ()
     namespaces: tuple[str, ...] = ()
@@ -48,9 +48,9 @@ class KubernetesEngine(Engine):
     """A kubernetes mount: its configuration, and roles at `role/<name>`."""
 
     def config(self) -> Config | None:
-        """How to reach the cluster, once somebody said."""
+        """Return the configuration, or None if the mount is not configured."""
         return CONFIG.get(self.view)
 
     def role(self, name: str) -> Role | None:
-        """A role, whatever the case of its name."""
+        """Return a role by its case-insensitive name, or None."""
         return ROLES.get(self.view, name.lower())

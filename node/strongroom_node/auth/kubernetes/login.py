@@ -1,4 +1,4 @@
-"""Logging in, and renewing what a login gave."""
+"""Kubernetes login and token renewal."""
 
 import asyncio
 from collections.abc import Mapping
@@ -32,7 +32,7 @@ _log = structlog.get_logger("kubernetes")
 
 
 async def login(engine: KubernetesEngine, request: Request) -> Response | None:
-    """Check what the token says, then have the cluster confirm it: the cheap refusals come first."""
+    """Validate the token locally, then with a TokenReview, so that the cheap checks reject first."""
     name, token = _needed(request, "role"), _needed(request, "jwt").strip()
     role = engine.role(name)
     if role is None:
@@ -53,7 +53,7 @@ async def login(engine: KubernetesEngine, request: Request) -> Response | None:
 
 
 def role_of_login(_engine: KubernetesEngine, request: Request) -> str:
-    """The role that is asked for."""
+    """Return the name of the requested role."""
     return str(request.get("role", "")).lower()
 
 
@@ -65,7 +65,7 @@ def _needed(request: Request, name: str) -> str:
 
 
 async def _is_selected(cluster: Cluster, account: Account, role: Role) -> bool:
-    """Whether the namespace is bound, by its name or else by its labels."""
+    """Return whether the role allows the account's namespace, by name or by label selector."""
     if matches_any(account.namespace, role.namespaces):
         return True
     return parse_selector(role.namespace_selector).fits(await namespace_labels(cluster, account.namespace))
@@ -85,7 +85,7 @@ def _login(role_name: str, role: Role, account: Account, token: str, annotations
         alias_metadata=annotations | metadata,
         display_name=f"{account.namespace}-{account.name}",
         metadata={**metadata, "role": role_name},
-        internal={"role": role_name, _TOKEN: token},  # a renewal asks with it
+        internal={"role": role_name, _TOKEN: token},  # a renewal verifies the account with it
         token=role.token,
         records=(CONFIG.folder, ROLES.folder + role_name.lower()),
     )

@@ -1,4 +1,4 @@
-"""Making, reading and changing roles."""
+"""Create, read and update roles of the Kubernetes auth method."""
 
 from typing import Any, Final
 
@@ -21,7 +21,7 @@ _FIELDS: Final = {
 
 
 def _describe(role: Role) -> dict[str, Any]:
-    """What a role binds, and its token parameters."""
+    """Return a role's bindings and token parameters in API format."""
     data = {name: getattr(role, attribute) for name, attribute in _FIELDS.items()}
     if not role.audience:
         del data["audience"]
@@ -29,7 +29,7 @@ def _describe(role: Role) -> dict[str, Any]:
 
 
 def _changed(before: Role | None, request: Request) -> Role:
-    """The role with what the request gives. Raises BadRequest."""
+    """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     role = before or Role()
     changes: dict[str, Any] = {}
     for name, attribute in _FIELDS.items():

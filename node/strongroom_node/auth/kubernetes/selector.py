@@ -1,4 +1,4 @@
-"""Label selectors, as Kubernetes writes them.
+"""Kubernetes label selectors.
 
 Source: https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/
 """
@@ -12,26 +12,26 @@ import yaml
 SELECTOR_CHARACTERS_MAX: Final = 4096
 
 _NEVER_IN_LABELS: Final = frozenset("&*!")
-"""What YAML's references and tags begin with: a short text with them can stand for a huge one."""
+"""The characters that start YAML anchors, aliases and tags, with which a short document can expand to a huge one."""
 
 
 _OF_SETS: Final = frozenset({"In", "NotIn"})  # codespell:ignore notin
 
 
 class Requirement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One of `matchExpressions`."""
+    """One element of `matchExpressions`."""
 
     key: str
     operator: Literal["In", "NotIn", "Exists", "DoesNotExist"]  # codespell:ignore notin
     values: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
-        """Only operators of sets have values, and they need some."""
+        """Require values for set operators, and reject them for the other operators."""
         if bool(self.values) != (self.operator in _OF_SETS):
             raise ValueError(f"values do not fit the operator {self.operator}")
 
     def fits(self, labels: Mapping[str, str]) -> bool:
-        """Whether the labels fulfil it. Where there is no such label, it is not in any values."""
+        """Return whether the labels meet the requirement. A missing label is not in any set of values."""
         value = labels.get(self.key)
         if self.operator in _OF_SETS:
             return (value in self.values) == (self.operator == "In")
@@ -39,19 +39,19 @@ class Requirement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Selector(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """All of it must fit; an empty one fits everything."""
+    """A label selector. All its conditions must match, so an empty selector matches everything."""
 
     match_labels: dict[str, str] = {}
     match_expressions: tuple[Requirement, ...] = ()
 
     def fits(self, labels: Mapping[str, str]) -> bool:
-        """Whether something with these labels is selected."""
+        """Return whether an object with these labels matches the selector."""
         same = all(labels.get(key) == value for key, value in self.match_labels.items())
         return same and all(requirement.fits(labels) for requirement in self.match_expressions)
 
 
 def parse_selector(text: str) -> Selector:
-    """A selector in JSON or YAML. Raises ValueError."""
+    """Parse a selector in JSON or YAML. Raise ValueError if it is invalid."""
     if len(text) > SELECTOR_CHARACTERS_MAX or _NEVER_IN_LABELS.intersection(text):
         raise ValueError("no label selector")
     try:

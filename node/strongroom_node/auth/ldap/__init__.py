@@ -1,4 +1,4 @@
-"""The ldap auth method: people log in with their name and password in a directory."""
+"""The LDAP auth method: users log in with their directory username and password."""
 
 from strongroom_node.auth.ldap import config, login, mappings, rotation
 from strongroom_node.auth.ldap.engine import LDAPEngine

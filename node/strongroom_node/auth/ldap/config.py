@@ -1,4 +1,4 @@
-"""Configuring the directory."""
+"""Configure the connection to the LDAP directory."""
 
 from typing import Any, Final
 
@@ -23,13 +23,13 @@ _OWN_FIELDS: Final[dict[str, Field]] = {
 
 
 def _describe(config: Config) -> dict[str, Any]:
-    """The configuration, without passwords and keys."""
+    """Return the configuration without passwords and private keys."""
     own = {name: getattr(config, name) for name in _OWN_FIELDS}
     return {**config.settings.describe(), **own, **NO_SCHEDULED_ROTATION, **config.token.describe()}
 
 
 def _changed(before: Config | None, request: Request) -> Config:
-    """The configuration with what is given. Raises BadRequest."""
+    """Return the configuration updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Config()
     config = updated(
         before,
@@ -49,7 +49,7 @@ def _changed(before: Config | None, request: Request) -> Config:
 
 
 async def write(engine: LDAPEngine, request: Request) -> Response | None:
-    """Change what is given. The directory is not asked whether it works."""
+    """Update the provided fields, without testing them against the directory."""
     config = await CONFIG.change(engine, request, _changed)
     fault = fault_of_groupfilter(config.settings)
     return done_with_warning(fault) if fault else None

@@ -1,4 +1,4 @@
-"""One ldap mount, and what it keeps: its configuration, and policies of people and groups."""
+"""An ldap mount and its stored records: the configuration, and the policies of users and groups."""
 
 from typing import Final
 from urllib.parse import quote, unquote
@@ -15,7 +15,7 @@ _KEY_CHARACTERS_MAX: Final = 400
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The directory and what its people get. `next_bindpass` is on its way to be the directory's password."""
+    """Directory settings and token parameters. `next_bindpass` is the new password of an unfinished rotation."""
 
     settings: Settings = Settings()
     token: TokenParams = TokenParams()
@@ -26,19 +26,19 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     enable_samaccountname_login: bool = False
 
     def __repr__(self) -> str:
-        """Without passwords."""
+        """Omit the passwords."""
         return f"<Config {self.settings}>"
 
 
 class Mapping(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a person or a group gets here. Only people have groups."""
+    """The locally assigned policies of a user or group. Only users have groups."""
 
     policies: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
 
 
 def mapping_key(name: str) -> str:
-    """A name as one segment of a storage key; `unquote` gives it back."""
+    """Encode a name as one segment of a storage key. `unquote` reverses the encoding."""
     return quote(name, safe="", errors="replace").replace(".", "%2E")
 
 
@@ -57,11 +57,11 @@ class LDAPEngine(Engine):
         self._directory: Directory | None = None
 
     def config(self) -> Config:
-        """The mount's configuration."""
+        """Return the mount's configuration."""
         return CONFIG.get(self.view) or _UNSET
 
     def directory(self) -> Directory:
-        """The directory as it is configured now."""
+        """Return the directory client for the current settings."""
         settings = self.config().settings
         if self._directory is None or self._directory.settings != settings:
             if self._directory is not None:
@@ -70,25 +70,25 @@ class LDAPEngine(Engine):
         return self._directory
 
     async def close(self) -> None:
-        """End idle connections; those in use end soon after their login."""
+        """Close idle connections. Those in use close soon after their login finishes."""
         if self._directory is not None:
             self._directory.close()
 
     def mappings(self, records: Records[Mapping], name: str) -> dict[str, Mapping]:
-        """What a person or group gets, by storage key. Names may be any that a directory has."""
+        """Return the mappings of a user or group by storage key. The name may be any that a directory allows."""
         key = mapping_key(name)
         keys = records.keys(self, self.view, key) if len(key) <= _KEY_CHARACTERS_MAX else []
         return {records.folder + each: found for each in keys if (found := records.get(self.view, each)) is not None}
 
     def mapping(self, records: Records[Mapping], name: str) -> Mapping | None:
-        """The record that a name means when it is read or written."""
+        """Return the mapping that reads and writes of this name refer to, or None."""
         return next(iter(self.mappings(records, name).values()), None)
 
     @property
     def tells_case(self) -> bool:
-        """Whether the directory does."""
+        """Return whether user and group names are case-sensitive."""
         return self.config().settings.case_sensitive_names
 
     def spelled(self, name: str) -> str:
-        """A name as people and groups are kept: in lower case, unless case counts."""
+        """Return a user or group name as it is stored: in lowercase, unless names are case-sensitive."""
         return name if self.tells_case else name.lower()

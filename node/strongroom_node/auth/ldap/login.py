@@ -1,4 +1,4 @@
-"""Logging in, and renewing what a login gave."""
+"""LDAP login and token renewal."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -18,12 +18,12 @@ _PASSWORD: Final = "password"
 
 
 async def login(engine: LDAPEngine, request: Request) -> Response | None:
-    """Have the directory check the password, and ask it for the person's groups."""
+    """Verify the password with the directory, and look up the user's groups."""
     username, password = str(request.fields["username"]), str(request.get("password", ""))
     if not password:
         raise BadRequest("password cannot be of zero length when passwordless binds are being denied")
     person = await _authenticate(engine, username, password)
-    config = engine.config()  # as it is now: the directory may take long to answer
+    config = engine.config()  # reread, because it may have changed during the directory requests
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
     usernames = (username, *person.spellings)
@@ -54,7 +54,7 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
 
 
 async def renew(engine: LDAPEngine, request: Request) -> Response | None:
-    """Agree if the directory still takes the password and a login would give the same policies. Raises BadRequest."""
+    """Renew a token if the password is still valid and the policies are unchanged. Otherwise raise BadRequest."""
     token = request.auth
     username = "" if token is None else token.meta.get("username", "")
     password = str(request.secret_data.get(_PASSWORD, ""))
@@ -69,7 +69,7 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
 
 
 def _mapped(engine: LDAPEngine, usernames: Sequence[str], groups: list[str]) -> dict[str, Mapping]:
-    """What a person and their groups get here, by storage key."""
+    """Return the local mappings of a user and their groups, by storage key."""
     names = [*((USERS, name) for name in usernames), *((GROUPS, name) for name in groups)]
     return {
         key: mapping
@@ -83,13 +83,13 @@ def _policies(mapped: dict[str, Mapping]) -> list[str]:
 
 
 def alias_of_login(request: Request) -> str:
-    """The name that the login is about: what counts for lockout. None for one that nobody has, of whatever length."""
+    """Return the username, by which user lockout counts failures. Return "" if it is invalid or too long."""
     username = str(request.fields.get("username", ""))
     return username.lower() if is_plain(username) else ""
 
 
 async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Person:
-    """Who it is. Raises CredentialsInvalid, or BadRequest if the directory cannot be asked."""
+    """Return the authenticated user. Raise CredentialsInvalid, or BadRequest if the directory request fails."""
     config = engine.config()
     person = None
     if may_be(username, config.settings):

@@ -1,4 +1,4 @@
-"""Finds a user and their groups in a directory. Typed names are always escaped."""
+"""Find a user and their groups in an LDAP directory. User input is always escaped."""
 
 import re
 import unicodedata
@@ -16,13 +16,13 @@ from strongroom_node.sdk.names import former_spellings, is_plain, list_equivalen
 
 BIND_FAILED: Final = "ldap operation failed: failed to bind as user"
 TOKEN_GROUPS_MAX: Final = 1015
-"""As many as Active Directory lets anybody have."""
+"""Active Directory's limit on the group memberships of one user."""
 
 _WRONG: Final = frozenset({32, 34, 48, 49})
-"""Result codes of a bind that speak of the name or the password; others are the directory's own trouble."""
+"""Bind result codes for a wrong name or password. All other codes indicate a problem in the directory."""
 
 _TOO_MANY: Final = 4
-"""Result code of a search that found more than it may."""
+"""The result code sizeLimitExceeded."""
 
 _ANYTHING: Final = filters.encode("(objectClass=*)")
 _NOT_IN_UPN: Final = frozenset('"/\\[]:;|=,+*?<>@')
@@ -34,10 +34,10 @@ _log = structlog.get_logger("ldap")
 
 @dataclass(frozen=True, slots=True)
 class Person:
-    """Somebody whose password was right: the name that nobody else has in the directory, and their groups.
+    """An authenticated user: a name that is unique in the directory, and the user's groups.
 
-    `former_names` are what identity may have called them before, when another might have had that name too.
-    `spellings` are the equivalents of the typed name, if the directory folds them and did not show the user's own.
+    `former_names` are alias names that the user may have had earlier, which may not have been unique. `spellings` are
+    the equivalents of the typed name, if the directory folds them and did not return the user's own.
     """
 
     name: str
@@ -47,14 +47,14 @@ class Person:
 
 
 def may_be(username: str, settings: Settings) -> bool:
-    """Whether the directory may be asked for somebody of this name."""
+    """Return whether a username is safe to look up in the directory."""
     return is_plain(username) and (not settings.upndomain or _NOT_IN_UPN.isdisjoint(username))
 
 
 async def authenticate(connection: Connection, config: Config, username: str, password: str) -> Person | None:
-    """Who somebody is; None for a wrong name or password, after as many questions for either.
+    """Authenticate a user. Return None for a wrong name or password, after the same number of requests for either.
 
-    Raises BadRequest for a configuration that the directory does not go along with, DirectoryFailed.
+    Raises BadRequest if the directory rejects the configured settings, or DirectoryFailed.
     """
     settings = config.settings
     is_searched = settings.discoverdn or _has_account(settings)
@@ -72,14 +72,14 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
         raise BadRequest(BIND_FAILED) from None
     may_be_hidden = bool(settings.upndomain) and settings.userfilter == USER_FILTER
     if is_searched and found is None and not may_be_hidden:
-        return None  # the bind was for the time it takes
+        return None  # the bind only served to equalize timing
     if _has_account(settings):
         await become_searcher(connection, config)
     elif found is None and settings.username_as_alias and not settings.upndomain:
-        found = Entry(dn, {})  # needs no right to search
+        found = Entry(dn, {})  # needs no search permission
     found = found or await _find(connection, settings, username)
     if found is None and may_be_hidden:
-        found = Entry(dn, {})  # the directory let them in by user principal name, and groups go by that
+        found = Entry(dn, {})  # the bind by user principal name succeeded, and the group search uses that name
     if found is None or _is_spelled_otherwise(username, found.texts(settings.userattr)):
         return None
     name, former_names = await _names(connection, settings, found, username)
@@ -102,9 +102,10 @@ async def _list_folded_spellings(connection: Connection, settings: Settings, use
 
 
 def _is_spelled_otherwise(username: str, names: list[str]) -> bool:
-    """Whether the directory took what was typed for another name, as it takes `strasse` for `straße`.
+    """Return whether the directory matched the typed name to a different spelling, such as `strasse` to `straße`.
 
-    Each spelling would have its own tries, and perhaps an entity. Source: RFC 4518, section 2.2; RFC 3454, table B.2.
+    Each spelling would get its own lockout counter, and possibly its own entity. Source: RFC 4518, section 2.2; RFC
+    3454, table B.2.
     """
     plain = [unicodedata.normalize("NFKC", name) for name in names]
     same = [name for name in plain if name.casefold() == username.casefold()]
@@ -116,16 +117,16 @@ def _has_account(settings: Settings) -> bool:
 
 
 def _login_name(settings: Settings, username: str) -> str:
-    """Whom to bind as without looking."""
+    """Return the DN or user principal name to bind as without a search."""
     if settings.upndomain:
         return f"{username}@{settings.upndomain}"
     return f"{settings.userattr}={filters.escape(username)},{settings.userdn}"
 
 
 async def become_searcher(connection: Connection, config: Config) -> str:
-    """Bind as the account that looks people up, else as nobody; the password that was right.
+    """Bind as the search account, or anonymously if there is none. Return the password that was accepted.
 
-    While that password is being changed either one may be. Raises BadRequest if none is.
+    During a rotation, either the old or the new password may be valid. Raises BadRequest if neither is.
     """
     settings = config.settings
     if not _has_account(settings):
@@ -144,9 +145,9 @@ async def become_searcher(connection: Connection, config: Config) -> str:
 
 
 async def _find(connection: Connection, settings: Settings, username: str) -> Entry | None:
-    """The one entry of a name; None also if there are several, or the directory does not let us look.
+    """Return the single entry for a username. Return None if there are none or several, or the search is denied.
 
-    Everybody in Active Directory may log in as `sAMAccountName@domain`, also where no userPrincipalName says so
+    Every Active Directory user may log in as `sAMAccountName@domain`, even without a matching userPrincipalName
     (Microsoft, "User Name Formats").
     """
     if not settings.upndomain:
@@ -154,19 +155,19 @@ async def _find(connection: Connection, settings: Settings, username: str) -> En
     upn = _login_name(settings, username)
     explicit = await _only(connection, settings, "userPrincipalName", upn)
     if explicit is not None or await _search(connection, settings, f"(userPrincipalName={filters.escape(upn)})"):
-        return explicit  # somebody has the name whom the filter leaves out
+        return explicit  # None if the name belongs to a user whom the filter excludes
     return await _only(connection, settings, "sAMAccountName", username)
 
 
 async def _only(connection: Connection, settings: Settings, attribute: str, value: str) -> Entry | None:
-    """The one entry that `userfilter` finds with an attribute's value."""
+    """Return the entry that `userfilter` matches for an attribute value, or None unless there is exactly one."""
     values = {"UserAttr": attribute, "Username": value}
     found = await _search(connection, settings, filters.fill(settings.userfilter, values))
     return found[0] if len(found) == 1 else None
 
 
 async def _search(connection: Connection, settings: Settings, wanted: str) -> list[Entry]:
-    """Two people at most."""
+    """Search for users, returning at most two entries."""
     asked = Search(
         base=settings.userdn,
         filter=filters.encode(wanted),
@@ -186,10 +187,10 @@ async def _search(connection: Connection, settings: Settings, wanted: str) -> li
 async def _names(
     connection: Connection, settings: Settings, found: Entry, username: str
 ) -> tuple[str, tuple[str, ...]]:
-    """What nobody else is called, and what the person may have been called before. Raises BadRequest.
+    """Return the user's unique alias name and possible former alias names. Raise BadRequest if it is ambiguous.
 
-    `userattr` is such a name if people are found by it. If not, two may have the same value, as `cn` is unique among
-    siblings only; then it is the distinguished name.
+    `userattr` is unique if users are searched by it. Otherwise two users may share a value, because `cn` is unique only
+    among siblings, and the distinguished name is used instead.
     """
     names = found.texts(settings.userattr)
     kept = _as_kept(settings, names, username)
@@ -202,22 +203,22 @@ async def _names(
         raise BadRequest(f'the user has {len(names)} values of "{settings.userattr}"; username_as_alias does without')
     if settings.userfilter == USER_FILTER:
         return names[0], ()
-    # People may write some attributes themselves: what reads as a distinguished name could be another's.
+    # Users may be able to edit some of their attributes, so a value that looks like a DN could be another user's.
     is_dn = _RDN.match(names[0]) is not None
-    sees_others = settings.discoverdn or _has_account(settings)  # who looks for themselves may see nobody else
+    sees_others = settings.discoverdn or _has_account(settings)  # users who search as themselves may see no one else
     same = (
         []
         if is_dn or not sees_others
         else await _search(connection, settings, f"({settings.userattr}={filters.escape(names[0])})")
     )
-    is_only_one = len(same) == 1  # none: the directory does not tell, and there may be others
+    is_only_one = len(same) == 1  # no result is inconclusive: there may be hidden duplicates
     return (names[0], (found.dn,)) if is_only_one else (found.dn, (names[0],))
 
 
 def _as_kept(settings: Settings, names: list[str], username: str) -> str:
-    """What was typed, but with the accents that the name has in the directory: without, it would be another entity.
+    """Return the typed name with the accents that it has in the directory, so that both map to one entity.
 
-    Only names by which the person was found tell that: somebody called José may well log in as `jose`.
+    Only the attribute by which the user was found is considered, because a user named José may log in as `jose`.
     """
     is_account = settings.userattr.lower() == "samaccountname"
     if not (is_account if settings.upndomain else settings.userfilter == USER_FILTER):
@@ -228,9 +229,9 @@ def _as_kept(settings: Settings, names: list[str], username: str) -> str:
 
 
 async def _groups(connection: Connection, settings: Settings, dn: str, username: str) -> list[str]:
-    """Names of somebody's groups, each once. Raises BadRequest if the directory refuses to tell."""
+    """Return the deduplicated names of a user's groups. Raise BadRequest if the directory rejects the search."""
     try:
-        if settings.use_token_groups and "=" in dn:  # a user principal name is no place to look at
+        if settings.use_token_groups and "=" in dn:  # a user principal name cannot be a search base
             found = await _token_groups(connection, settings, dn)
         elif settings.groupdn:
             found = await connection.search(
@@ -251,33 +252,33 @@ async def _groups(connection: Connection, settings: Settings, dn: str, username:
 
 
 async def _token_groups(connection: Connection, settings: Settings, dn: str) -> list[Entry]:
-    """Active Directory's own account of somebody's groups, those within groups too."""
+    """Return a user's groups from Active Directory's `tokenGroups`, which includes nested groups."""
     person = await connection.search(Search(dn, _ANYTHING, ["tokenGroups"], Scope.BASE))
     sids = [sid for entry in person for sid in entry.attributes.get("tokengroups", [])]
     found: list[Entry] = []
     for sid in sids[:TOKEN_GROUPS_MAX]:
         try:
             found += await connection.search(Search(f"<SID={sid.hex()}>", _ANYTHING, [settings.groupattr], Scope.BASE))
-        except DirectoryRefused as error:  # a group of another domain, or one that we may not read
+        except DirectoryRefused as error:  # a group in another domain, or one without read access
             _log.warning("directory does not show a group", code=error.code)
     return found
 
 
 def _names_of(entry: Entry, settings: Settings, person: str) -> list[str]:
-    """What a group is called: its `groupattr`, or the CN in that if it is a DN, as memberOf; else the CN of its DN.
+    """Return a group's names: its `groupattr` values, or their CNs if they are DNs as in memberOf, else its own CN.
 
-    Where `groupfilter` finds the person, whose memberOf names the groups, that last one would be the person's own name.
+    The last fallback is skipped if `groupfilter` matched the user's own entry, because it would yield the user's name.
     """
     values = entry.texts(settings.groupattr)
     if not values and entry.dn.lower() == person.lower():
         return []
     if values and settings.groupattr.lower() == "cn":
-        return values  # a group may be called `cn=admins`, and is not admins
+        return values  # a group named `cn=admins` must not be mapped to admins
     return [common_name(value, capitals_only=settings.use_pre111_group_cn_behavior) for value in values or [entry.dn]]
 
 
 def common_name(dn: str, *, capitals_only: bool = False) -> str:
-    """The first CN of a distinguished name; the text itself if it is none, or has none."""
+    """Return the first CN of a distinguished name, or the string itself if it is not a DN or has no CN."""
     names: list[str] = []
     at = 0
     while at < len(dn):

@@ -1,4 +1,4 @@
-"""Policies of people and groups, and groups that a person has here only."""
+"""Paths that assign policies to users and groups, and local groups to users."""
 
 from dataclasses import replace
 from functools import partial
@@ -14,14 +14,14 @@ from strongroom_node.sdk.token_fields import sanitize_policies
 
 
 def _changed(before: Mapping | None, request: Request) -> Mapping:
-    """The policies and groups with what is given."""
+    """Return the mapping updated with the request's policies and groups."""
     mapping = updated(before or Mapping(), request)
     groups = tuple(sorted(set(mapping.groups)))
     return Mapping(policies=sanitize_policies(mapping.policies), groups=groups)
 
 
 async def _spelled(handle: Handler, engine: LDAPEngine, request: Request) -> Response | None:
-    """Answer a request for names as the directory spells them, so that each has one record."""
+    """Normalize the case of the request's names before calling the handler, so that each name has one record."""
     request.fields["name"] = engine.spelled(request.fields["name"])
     if "groups" in request.fields:
         request.fields["groups"] = [engine.spelled(name) for name in request.fields["groups"]]
@@ -29,7 +29,7 @@ async def _spelled(handle: Handler, engine: LDAPEngine, request: Request) -> Res
 
 
 def _paths(url: str, records: Records[Mapping], what: str, fields: dict[str, Field]) -> tuple[Path, ...]:
-    """People and groups are managed alike."""
+    """Declare the paths for either users or groups."""
 
     async def read(engine: LDAPEngine, request: Request) -> Response | None:
         found = engine.mapping(records, request.fields["name"])

@@ -1,4 +1,4 @@
-"""Replaces the password of the account that looks users up by a random one."""
+"""Rotate the password of the bind account (`binddn`) to a random one."""
 
 from typing import Final
 
@@ -20,8 +20,8 @@ PASSWORD_CHARACTERS: Final = 64
 async def rotate(engine: LDAPEngine, _request: Request) -> Response | None:
     """Change the password of `binddn` in the directory.
 
-    The new one is stored before the directory hears of it, and the old one kept until a login with the new one worked:
-    whatever ends in between, one of them fits, and logins try both.
+    The new password is stored before it is sent to the directory, and the old one is kept until a bind with the new one
+    succeeds. If the rotation is interrupted, one of the two is valid, and logins try both.
     """
     if engine.is_rotating:
         raise BadRequest("another rotation is under way")
@@ -67,7 +67,7 @@ async def _rotate(engine: LDAPEngine, config: Config, directory: Directory) -> N
 
 
 async def _store(engine: LDAPEngine, before: str, bindpass: str, next_bindpass: str) -> None:
-    """Keep passwords, unless somebody has configured another one meanwhile."""
+    """Store the current and next password. Raise BadRequest if `bindpass` was reconfigured in the meantime."""
     with engine.view.transaction() as tx:
         config = CONFIG.get(tx) or Config()
         if config.settings.bindpass != before:

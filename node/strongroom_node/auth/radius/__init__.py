@@ -1,4 +1,4 @@
-"""The radius auth method: people log in with their name and password of a RADIUS server."""
+"""The RADIUS auth method: users log in with a username and password that a RADIUS server verifies."""
 
 from strongroom_node.auth.radius import config, login, users
 from strongroom_node.auth.radius.engine import RADIUSEngine

@@ -1,4 +1,4 @@
-"""Configuring the server."""
+"""Configure the connection to the RADIUS server."""
 
 from typing import Final
 
@@ -23,7 +23,7 @@ _FIELDS: Final[dict[str, Field]] = {
 
 
 def _changed(before: Config | None, request: Request) -> Config:
-    """The configuration with what is given. Raises BadRequest."""
+    """Return the configuration updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Config()
     policies = before.unregistered_user_policies
     if request.has("unregistered_user_policies"):

@@ -1,4 +1,4 @@
-"""One radius mount, and what it keeps: its configuration, and policies of people."""
+"""A radius mount and its stored records: the configuration and the policies of users."""
 
 from typing import Any, Final
 from urllib.parse import quote, unquote
@@ -11,7 +11,7 @@ from strongroom_node.sdk.token_fields import TokenParams
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How to reach the server, and what its people get. Durations are seconds."""
+    """Server settings and token parameters. Durations are in seconds."""
 
     host: str = ""
     port: int = 1812
@@ -24,11 +24,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     token: TokenParams = TokenParams()
 
     def __repr__(self) -> str:
-        """Without the secret."""
+        """Omit the shared secret."""
         return f"<Config {self.host}:{self.port}>"
 
     def describe(self) -> dict[str, Any]:
-        """As a read shows it, without the secret."""
+        """Return the configuration in API format, without the shared secret."""
         return {
             "dial_timeout": int(self.dial_timeout),
             "host": self.host,
@@ -42,25 +42,25 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def user_key(username: str) -> str:
-    """A person's name as one segment of a storage key. Case does not matter."""
+    """Encode a username as one case-insensitive segment of a storage key."""
     return quote(username.lower(), safe="", errors="replace").replace(".", "%2E")
 
 
 CONFIG: Final = Records("config", Config)
 USERS: Final = Records("user/", tuple[str, ...], key=user_key, name_of=unquote)
-"""Policies by person."""
+"""Policies by username."""
 
 
 class RADIUSEngine(Engine):
-    """A radius mount. `waiting` counts the logins under way."""
+    """A radius mount. `waiting` counts the logins in flight."""
 
     waiting = 0
 
     def config(self) -> Config | None:
-        """The configuration, once there is one."""
+        """Return the configuration, or None if the mount is not configured."""
         return CONFIG.get(self.view)
 
     def policies_of(self, username: str) -> tuple[str, ...] | None:
-        """What somebody gets by name; None for who is not registered."""
+        """Return a user's policies, or None if the user is not registered."""
         found = [USERS.get(self.view, key) for key in USERS.keys(self, self.view, user_key(username))]
         return None if None in found else tuple(dict.fromkeys(policy for each in found for policy in each or ()))

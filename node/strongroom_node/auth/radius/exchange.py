@@ -1,7 +1,8 @@
-"""Asks a RADIUS server to check a name and a password (RFC 2865).
+"""Verify a username and password with a RADIUS server (RFC 2865).
 
-The protocol's own signatures are MD5 over chosen text, and can be forged in minutes (CVE-2024-3596). So every question
-carries a Message-Authenticator, an HMAC, before all else, and an answer without one counts for nothing.
+The protocol's own authenticators are MD5 over attacker-influenced data, and can be forged in minutes (CVE-2024-3596).
+Every request therefore carries a Message-Authenticator (an HMAC) as its first attribute, and a response without one is
+ignored.
 """
 
 import asyncio
@@ -12,24 +13,24 @@ from pyrad.packet import AccessAccept, AuthPacket, PacketError  # type: ignore[i
 from strongroom_node.auth.radius.engine import Config
 
 RESEND_SECONDS: Final = 2.0
-"""Datagrams get lost. The server knows the same question again, and does not count it twice."""
+"""Retransmission interval for lost datagrams. The server detects a duplicate request and does not count it twice."""
 
 NAME_BYTES_MAX: Final = 253
 PASSWORD_BYTES_MAX: Final = 128
-"""What fits into the attributes."""
+"""The size limits of the RADIUS attributes."""
 
 NAS_IDENTIFIER: Final = "strongroom"
-"""Unless the configuration names one: a question has to say who asks (RFC 2865, 4.1)."""
+"""The default NAS-Identifier. A request must identify its sender (RFC 2865, 4.1)."""
 
 _USER_NAME, _USER_PASSWORD, _NAS_PORT, _NAS_IDENTIFIER = 1, 2, 5, 32
 
 
 class NoAnswer(Exception):
-    """The server did not answer in time, or with nothing that can be believed. The message tells which."""
+    """The server sent no authentic response before the timeout. The message gives the cause."""
 
 
 class _Answers(asyncio.DatagramProtocol):
-    """Waits for the one answer that the server signed; `refusal` tells of the others."""
+    """A protocol that waits for one authentic response. `refusal` records why others were rejected."""
 
     def __init__(self, question: AuthPacket) -> None:
         self._question = question
@@ -52,9 +53,9 @@ class _Answers(asyncio.DatagramProtocol):
 
 
 async def is_right(config: Config, username: str, password: str) -> bool:
-    """Whether the server takes the password. A further question of its (Access-Challenge) counts as no.
+    """Return whether the server accepts the password. An Access-Challenge counts as a rejection.
 
-    Raises NoAnswer, or OSError if its name cannot be found.
+    Raises NoAnswer, or OSError if the server's host name cannot be resolved.
     """
     name, secret = username.encode("utf-8", "replace"), password.encode("utf-8", "replace")
     if len(name) > NAME_BYTES_MAX or len(secret) > PASSWORD_BYTES_MAX:

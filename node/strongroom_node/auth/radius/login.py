@@ -1,4 +1,4 @@
-"""Logging in, and renewing what a login gave."""
+"""RADIUS login and token renewal."""
 
 from typing import Final
 
@@ -15,14 +15,14 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 WAITING_MAX: Final = 128
-"""Logins that may wait for the server. Each has a socket of its own."""
+"""Maximum number of logins that may wait for the server. Each uses its own socket."""
 
 _PASSWORD: Final = "password"
 _log = structlog.get_logger("radius")
 
 
 async def login(engine: RADIUSEngine, request: Request) -> Response | None:
-    """Have the server check the password."""
+    """Verify the password with the RADIUS server."""
     username = str(request.get("username", "") or request.get("urlusername", ""))
     password = str(request.get("password", ""))
     for name, value in (("username", username), ("password", password)):
@@ -39,7 +39,7 @@ async def login(engine: RADIUSEngine, request: Request) -> Response | None:
             former_aliases=former_spellings(username),
             display_name=username,
             metadata={"username": username, "policies": ",".join(policies)},
-            internal={_PASSWORD: password},  # a renewal asks the server again
+            internal={_PASSWORD: password},  # a renewal authenticates with the server again
             token=config.token.adding(policies),
             records=(CONFIG.folder, *(USERS.folder + key for key in keys)),
         )
@@ -47,7 +47,7 @@ async def login(engine: RADIUSEngine, request: Request) -> Response | None:
 
 
 async def renew(engine: RADIUSEngine, request: Request) -> Response | None:
-    """Agree if the server still takes the password and a login would give the same policies. Raises BadRequest."""
+    """Renew a token if the password is still valid and the policies are unchanged. Otherwise raise BadRequest."""
     token = request.auth
     username = "" if token is None else token.meta.get("username", "")
     password = str(request.secret_data.get(_PASSWORD, ""))
@@ -60,7 +60,10 @@ async def renew(engine: RADIUSEngine, request: Request) -> Response | None:
 
 
 async def _check(engine: RADIUSEngine, username: str, password: str) -> Config:
-    """The configuration, if the server takes the password. Raises CredentialsInvalid, or BadRequest if it is silent."""
+    """Verify the password and return the current configuration.
+
+    Raises CredentialsInvalid, BadRequest if the server does not respond, or Unavailable if too many logins are waiting.
+    """
     config = _configured(engine)
     if engine.waiting >= WAITING_MAX:
         raise Unavailable("too many logins are waiting for the server; try again later")
@@ -68,12 +71,12 @@ async def _check(engine: RADIUSEngine, username: str, password: str) -> Config:
     try:
         if not is_plain(username) or not await is_right(config, username, password):
             raise CredentialsInvalid("access denied by the authentication server")
-    except (NoAnswer, OSError, UnicodeError) as error:  # the last for what can be no name
+    except (NoAnswer, OSError, UnicodeError) as error:  # UnicodeError: an invalid host name
         _log.warning("no answer from the server", host=config.host, reason=str(error))
         raise BadRequest("the authentication server did not answer") from None
     finally:
         engine.waiting -= 1
-    return _configured(engine)  # as it is now: the server may take long to answer
+    return _configured(engine)  # reread, because it may have changed during the request
 
 
 def _configured(engine: RADIUSEngine) -> Config:

@@ -1,4 +1,4 @@
-"""Policies that people get by name."""
+"""Paths that assign policies to RADIUS users."""
 
 from strongroom_node.auth.radius.engine import USERS
 from strongroom_node.sdk.fields import Name, StringList

@@ -1,4 +1,4 @@
-"""The userpass auth method: names and passwords kept by the cluster itself."""
+"""The userpass auth method: usernames and password hashes stored in the cluster."""
 
 from strongroom_node.auth.userpass import login, users
 from strongroom_node.auth.userpass.engine import UserpassEngine

@@ -1,4 +1,4 @@
-"""One userpass mount, and what it keeps of a user."""
+"""A userpass mount and its user records."""
 
 import re
 from typing import Final
@@ -21,14 +21,15 @@ class User(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     token: TokenParams = TokenParams()
 
     def __repr__(self) -> str:
-        """Without the hash."""
+        """Omit the password hash."""
         return f"<User {self.token}>"
 
 
 def checked_username(name: str) -> str:
-    """The same name. Raises UnsupportedPath for what cannot be one.
+    """Return the username unchanged. Raise UnsupportedPath if it is invalid.
 
-    Only these characters, so that a name put into a policy's template can neither climb nor match others.
+    The character set is restricted so that a name in a policy template can neither traverse paths nor act as a
+    wildcard.
     """
     if len(name) > NAME_CHARACTERS_MAX or _NAME.fullmatch(name) is None:
         raise UnsupportedPath
@@ -42,5 +43,5 @@ class UserpassEngine(Engine):
     """A userpass mount: users at `user/<name>`."""
 
     def user(self, name: str) -> User | None:
-        """A user by the lower-cased name."""
+        """Return the user with this lowercase name, or None."""
         return USERS.get(self.view, name)

@@ -1,4 +1,4 @@
-"""Logging in, and renewing what a login gave."""
+"""Userpass login and token renewal."""
 
 import msgspec
 
@@ -13,10 +13,10 @@ from strongroom_node.sdk.response import Response
 
 
 async def login(engine: UserpassEngine, request: Request) -> Response | None:
-    """Check the password.
+    """Log in with a username and a password.
 
-    An unknown user and a wrong password give the same answer after the same time. The address is looked at last, so
-    that only who knows the password learns of the rule.
+    An unknown user and a wrong password produce the same error in the same time. Bound CIDRs are checked last, so that
+    only a caller who knows the password learns of them.
     """
     name = USERS.key(request)
     password = str(request.get("password", ""))
@@ -25,7 +25,7 @@ async def login(engine: UserpassEngine, request: Request) -> Response | None:
     user = await _known(engine, name, password)
     if not is_usual(user.password_hash):
         await _hash_anew(engine, name, user, password)
-        user = await _known(engine, name, password)  # that took long too
+        user = await _known(engine, name, password)  # the user may have changed during rehashing
     if not user.token.allows_address(request.remote_address):
         raise PermissionDenied
     return Response(
@@ -40,18 +40,18 @@ async def login(engine: UserpassEngine, request: Request) -> Response | None:
 
 
 async def _known(engine: UserpassEngine, name: str, password: str) -> User:
-    """The user whose password it is. Raises CredentialsInvalid."""
+    """Return the user if the password is correct. Otherwise raise CredentialsInvalid."""
     user, compared = engine.user(name), b""
     while user is None or user.password_hash != compared:
         compared = b"" if user is None else user.password_hash
         if not await engine.system.run_blocking(is_right, password, compared or None):
             raise CredentialsInvalid("invalid username or password")
-        user = engine.user(name)  # hashing took long: the user may be gone or have another password by now
+        user = engine.user(name)  # the user may have been deleted or changed during hashing
     return user
 
 
 async def _hash_anew(engine: UserpassEngine, name: str, user: User, password: str) -> None:
-    """Give a hash that was taken over the usual cost: else the time of a failed login tells that there is this user."""
+    """Rehash an imported password at the default cost, so that failed login timing does not reveal the user."""
     usual = await engine.system.run_blocking(hash_password, password)
     with engine.view.transaction() as tx:
         now = USERS.get(tx, name)
@@ -61,7 +61,7 @@ async def _hash_anew(engine: UserpassEngine, name: str, user: User, password: st
 
 
 async def renew(engine: UserpassEngine, request: Request) -> Response | None:
-    """Answer the renewal of a token with the user's present durations. Raises BadRequest if it may not be renewed."""
+    """Renew a token with the user's current TTLs. Raise BadRequest if the user is deleted or has other policies."""
     token = request.auth
     user = None if token is None else engine.user(token.meta.get("username", ""))
     if token is None or user is None:
@@ -71,7 +71,7 @@ async def renew(engine: UserpassEngine, request: Request) -> Response | None:
 
 
 def alias_of_login(request: Request) -> str:
-    """The alias that the login is about: what counts for lockout."""
+    """Return the username, by which user lockout counts failures."""
     return str(request.fields.get("username", ""))
 
 

@@ -1,4 +1,4 @@
-"""Passwords and their bcrypt hashes. Every function here takes milliseconds or more: run them off the event loop."""
+"""Passwords and their bcrypt hashes. Hashing and verifying take milliseconds or more: run them off the event loop."""
 
 import re
 from typing import Final
@@ -8,14 +8,14 @@ import bcrypt
 COST: Final = 10
 """Vault's cost: about 50 ms on one core."""
 COST_MAX: Final = 14
-"""The largest cost of a hash that is taken over: a login must not occupy a thread for more than about a second."""
+"""Maximum cost of an imported hash. A login must not occupy a thread for more than about a second."""
 PASSWORD_BYTES_MAX: Final = 72
-"""What bcrypt reads; a longer password would be cut without a word, and everything that begins alike would match."""
+"""The input limit of bcrypt. Longer passwords would be silently truncated, so any with the same prefix would match."""
 
 _HASH: Final = re.compile(r"\$2[aby]\$(\d\d)\$[./A-Za-z0-9]{53}")
 
 NOBODY: Final = b"$2b$10$" + b"." * 53
-"""A hash no password has, compared when there is no such user, so that the answer takes as long."""
+"""A hash that matches no password. It is checked for unknown users, so that the response takes equally long."""
 
 
 class PasswordRefused(ValueError):
@@ -23,13 +23,13 @@ class PasswordRefused(ValueError):
 
 
 def check_password(password: str) -> None:
-    """Raise PasswordRefused for a password that bcrypt would cut."""
+    """Raise PasswordRefused for a password that bcrypt would truncate."""
     if len(password.encode("utf-8", "surrogatepass")) > PASSWORD_BYTES_MAX:
         raise PasswordRefused(f"password length exceeds {PASSWORD_BYTES_MAX} bytes")
 
 
 def check_hash(text: str) -> bytes:
-    """A ready-made hash, if it is one. Raises PasswordRefused."""
+    """Validate and return a precomputed bcrypt hash. Raise PasswordRefused if it is invalid."""
     found = _HASH.fullmatch(text)
     if found is None:
         raise PasswordRefused("password_hash must be a valid bcrypt hash")
@@ -43,19 +43,20 @@ def _cost(known: bytes) -> int:
 
 
 def hash_password(password: str) -> bytes:
-    """The bcrypt hash of a password that `check_password` lets pass."""
+    """Return the bcrypt hash of a password that has passed `check_password`."""
     return bcrypt.hashpw(password.encode("utf-8", "surrogatepass"), bcrypt.gensalt(COST))
 
 
 def is_usual(known: bytes) -> bool:
-    """Whether a hash has the usual cost. One that was taken over may have another, and its logins another duration."""
+    """Return whether a hash has the default cost. An imported hash may not, which changes its login timing."""
     return _cost(known) == COST
 
 
 def is_right(password: str, known: bytes | None) -> bool:
-    """Whether the password belongs to the hash; takes as long if there is no hash or the password is too long.
+    """Return whether the password matches the hash. Take equally long without a hash or for an overlong password.
 
-    Each step of the cost doubles the time. So a cheap hash and one of each cost from there take as long as a usual one.
+    Each cost step doubles the time. A cheaper hash is therefore padded with one dummy check at each cost from its own
+    up to the default, which adds up to the time of a default hash.
     """
     given = password.encode("utf-8", "surrogatepass")
     matches = bcrypt.checkpw(given[:PASSWORD_BYTES_MAX], known or NOBODY)

@@ -1,4 +1,4 @@
-"""Making, reading and changing users."""
+"""Create, read and update users."""
 
 from typing import Final
 
@@ -17,7 +17,7 @@ _PASSWORD_MISSING: Final = "must provide either password or password_hash"
 
 
 async def write(engine: UserpassEngine, request: Request) -> Response | None:
-    """Make a user, or change the parameters that are given."""
+    """Create a user, or update the provided fields."""
     new_hash = await _new_hash(engine, request)
 
     def changed(user: User | None, request: Request) -> User:
@@ -31,7 +31,7 @@ async def write(engine: UserpassEngine, request: Request) -> Response | None:
 
 
 async def write_password(engine: UserpassEngine, request: Request) -> Response | None:
-    """Set another password."""
+    """Set a user's password."""
     new_hash = await _new_hash(engine, request)
     if new_hash is None:
         raise BadRequest(_PASSWORD_MISSING)
@@ -40,13 +40,13 @@ async def write_password(engine: UserpassEngine, request: Request) -> Response |
 
 
 async def write_policies(engine: UserpassEngine, request: Request) -> Response | None:
-    """Set other policies."""
+    """Set a user's policies."""
     await USERS.change(engine, request, lambda user, request: _with_params(_present(user), request))
     return None
 
 
 async def _new_hash(engine: UserpassEngine, request: Request) -> bytes | None:
-    """The hash of the password that the request sets, if it sets one. Raises BadRequest."""
+    """Return the hash of the request's new password, or None if it sets none. Raise BadRequest if it is invalid."""
     password, ready = str(request.get("password", "")), str(request.get("password_hash", ""))
     if password and ready:
         raise BadRequest("only one of password and password_hash may be given")
@@ -68,7 +68,6 @@ def _present(user: User | None) -> User:
 
 
 def _with_params(user: User, request: Request) -> User:
-    """The user with the token parameters of the request."""
     return msgspec.structs.replace(user, token=parse_token_params(request, user.token))
 
 
