@@ -47,7 +47,7 @@ def role_id_path(role_id: str) -> str:
     return ROLE_IDS + blake2b(role_id.encode("utf-8", "surrogatepass"), digest_size=32).hexdigest()
 
 
-def _follow(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
+def _update_role_id_index(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
     """Update the role ID index for a changed role. Raise BadRequest if another role has the same ID.
 
     The secret IDs of a deleted role become invalid immediately, and the next sweep deletes them.
@@ -65,7 +65,7 @@ def _follow(tx: Transaction, name: str, before: Role | None, after: Role | None)
             tx.put(GONE + before.folder, b"")
 
 
-ROLES: Final = Records("role/", Role, field="role_name", on_change=_follow)
+ROLES: Final = Records("role/", Role, field="role_name", on_change=_update_role_id_index)
 
 
 class AppRoleEngine(Engine):

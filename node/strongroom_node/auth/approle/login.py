@@ -30,20 +30,20 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
         raise BadRequest("missing role_id")
     name, role = engine.role_by_id(role_id) or ("", _NO_ROLE)
     if not role.bind_secret_id:
-        return _answer(name, role, None, request)
+        return _build_login_response(name, role, None, request)
     if not secret_id:
         raise BadRequest("missing secret_id")
     key = key_of(role, secret_id)
     secret = find(engine, key)
     if secret is None:
         raise CredentialsInvalid(INVALID)
-    response = _answer(name, role, secret, request)
+    response = _build_login_response(name, role, secret, request)
     if secret.uses_left and not await use(engine, key):
         raise CredentialsInvalid(INVALID)
     return response
 
 
-def _answer(name: str, role: Role, secret: SecretID | None, request: Request) -> Response:
+def _build_login_response(name: str, role: Role, secret: SecretID | None, request: Request) -> Response:
     """Build the login response. Raise BadRequest or PermissionDenied if a CIDR restriction excludes the caller."""
     address = request.remote_address
     if secret is not None and not address_in(address, secret.bound_cidrs):

@@ -19,7 +19,7 @@ _NOTHING: Final[dict[str, Any]] = {
 """The value that deleting a field resets it to, where that is not 0."""
 
 
-def _path(last: str, field: str, deprecated: str = "") -> Path:
+def _declare_field_path(last: str, field: str, deprecated: str = "") -> Path:
     """Declare the path `role/<name>/<last>` for one field. Older clients may use the `deprecated` field name."""
     names = [name for name in (field, deprecated) if name]
     declared: dict[str, Field] = {name: ROLE_FIELDS[name] for name in names}
@@ -56,17 +56,17 @@ async def read_local_secret_ids(engine: AppRoleEngine, request: Request) -> Resp
 
 
 PATHS = (
-    _path("bind-secret-id", "bind_secret_id"),
-    _path("bound-cidr-list", "secret_id_bound_cidrs", "bound_cidr_list"),
-    _path("period", "token_period", "period"),
-    _path("policies", "token_policies", "policies"),
-    _path("secret-id-bound-cidrs", "secret_id_bound_cidrs"),
-    _path("secret-id-num-uses", "secret_id_num_uses"),
-    _path("secret-id-ttl", "secret_id_ttl"),
-    _path("token-bound-cidrs", "token_bound_cidrs"),
-    _path("token-max-ttl", "token_max_ttl"),
-    _path("token-num-uses", "token_num_uses"),
-    _path("token-ttl", "token_ttl"),
+    _declare_field_path("bind-secret-id", "bind_secret_id"),
+    _declare_field_path("bound-cidr-list", "secret_id_bound_cidrs", "bound_cidr_list"),
+    _declare_field_path("period", "token_period", "period"),
+    _declare_field_path("policies", "token_policies", "policies"),
+    _declare_field_path("secret-id-bound-cidrs", "secret_id_bound_cidrs"),
+    _declare_field_path("secret-id-num-uses", "secret_id_num_uses"),
+    _declare_field_path("secret-id-ttl", "secret_id_ttl"),
+    _declare_field_path("token-bound-cidrs", "token_bound_cidrs"),
+    _declare_field_path("token-max-ttl", "token_max_ttl"),
+    _declare_field_path("token-num-uses", "token_num_uses"),
+    _declare_field_path("token-ttl", "token_ttl"),
     Path(
         "role/{role_name}/local-secret-ids",
         fields=NAME_FIELD,

@@ -55,7 +55,7 @@ def changed(role: Role, request: Request) -> Role:
     return role
 
 
-def _wanted(before: Role | None, request: Request) -> Role:
+def _create_or_update_role(before: Role | None, request: Request) -> Role:
     if before is None:
         before = Role(
             role_id=random_uuid(),
@@ -68,7 +68,7 @@ def _wanted(before: Role | None, request: Request) -> Role:
     return changed(before, request)
 
 
-def _present(before: Role | None, request: Request) -> Role:
+def _update_existing_role(before: Role | None, request: Request) -> Role:
     """Return the updated role. Raise UnsupportedPath if the role does not exist."""
     if before is None:
         raise UnsupportedPath
@@ -77,7 +77,7 @@ def _present(before: Role | None, request: Request) -> Role:
 
 async def update(engine: AppRoleEngine, request: Request) -> Response | None:
     """Update an existing role."""
-    await ROLES.change(engine, request, _present)
+    await ROLES.change(engine, request, _update_existing_role)
     return None
 
 
@@ -104,7 +104,7 @@ PATHS = (
             "local_secret_ids": Bool("Keep secret ids in this cluster alone; fixed once the role exists."),
         },
         describe=describe,
-        decide=_wanted,
+        decide=_create_or_update_role,
         has_create=True,
         help="Manage roles.",
         list_help="List roles.",

@@ -32,7 +32,7 @@ _NEVER: Final = "0001-01-01T00:00:00Z"
 
 async def generate(engine: AppRoleEngine, request: Request) -> Response | None:
     """Issue a random secret ID."""
-    return await _make(engine, request, random_uuid())
+    return await _create_secret_id(engine, request, random_uuid())
 
 
 async def assign(engine: AppRoleEngine, request: Request) -> Response | None:
@@ -42,16 +42,16 @@ async def assign(engine: AppRoleEngine, request: Request) -> Response | None:
         raise BadRequest("missing secret_id")
     if len(secret_id) > SECRET_ID_CHARACTERS_MAX:
         raise BadRequest(f"a secret_id has at most {SECRET_ID_CHARACTERS_MAX} characters")
-    return await _make(engine, request, secret_id)
+    return await _create_secret_id(engine, request, secret_id)
 
 
-async def _make(engine: AppRoleEngine, request: Request, secret_id: str) -> Response:
+async def _create_secret_id(engine: AppRoleEngine, request: Request, secret_id: str) -> Response:
     name, now = ROLES.key(request), engine.system.now()
     with engine.view.transaction() as tx:
         role = ROLES.get(tx, name)
         if role is None:
             raise NotFound(f'role "{name}" does not exist')
-        secret = _wished(role, request, now, engine.system.max_lease_ttl())
+        secret = _build_record(role, request, now, engine.system.max_lease_ttl())
         key = key_of(role, secret_id)
         if find_in(tx, key, now) is not None:
             raise BadRequest("failed to store secret_id: SecretID is already registered")
@@ -67,7 +67,7 @@ async def _make(engine: AppRoleEngine, request: Request, secret_id: str) -> Resp
     return Response(data=data, accessor=secret.accessor)
 
 
-def _wished(role: Role, request: Request, now: float, ttl_max: float) -> SecretID:
+def _build_record(role: Role, request: Request, now: float, ttl_max: float) -> SecretID:
     """Build the secret ID record from the request. Raise BadRequest if it exceeds the role's limits."""
     if not role.bind_secret_id:
         raise BadRequest("bind_secret_id is not set on the role")
@@ -90,12 +90,12 @@ def _wished(role: Role, request: Request, now: float, ttl_max: float) -> SecretI
         expires=now + ttl if ttl else 0.0,
         uses_left=uses,
         metadata=metadata,
-        bound_cidrs=_blocks(request, "cidr_list", role.secret_id_bound_cidrs),
-        token_bound_cidrs=_blocks(request, "token_bound_cidrs", role.token.bound_cidrs),
+        bound_cidrs=_parse_cidr_subset(request, "cidr_list", role.secret_id_bound_cidrs),
+        token_bound_cidrs=_parse_cidr_subset(request, "token_bound_cidrs", role.token.bound_cidrs),
     )
 
 
-def _blocks(request: Request, field: str, of_role: tuple[str, ...]) -> tuple[str, ...]:
+def _parse_cidr_subset(request: Request, field: str, of_role: tuple[str, ...]) -> tuple[str, ...]:
     blocks = parse_blocks(request.get(field, []))
     for block in blocks:
         if not is_within(block, of_role):
@@ -105,37 +105,37 @@ def _blocks(request: Request, field: str, of_role: tuple[str, ...]) -> tuple[str
 
 async def list_accessors(engine: AppRoleEngine, request: Request) -> Response | None:
     """List the accessors of a role's secret IDs."""
-    folder = f"{ACCESSORS}{_role(engine, request).folder}/"
+    folder = f"{ACCESSORS}{_require_role(engine, request).folder}/"
     return listing(engine.view.list_page(folder, *request.page))
 
 
 async def look_up(engine: AppRoleEngine, request: Request) -> Response | None:
     """Return the properties of a secret ID, or no response if it does not exist."""
-    secret = find(engine, _named(engine, request))
-    return None if secret is None else Response(data=_describe(secret))
+    secret = find(engine, _find_key_by_secret_id(engine, request))
+    return None if secret is None else Response(data=_describe_secret_id(secret))
 
 
 async def destroy(engine: AppRoleEngine, request: Request) -> Response | None:
     """Destroy a secret ID."""
-    await _end(engine, request, _named(engine, request))
+    await _destroy_secret_id(engine, request, _find_key_by_secret_id(engine, request))
     return None
 
 
 async def look_up_accessor(engine: AppRoleEngine, request: Request) -> Response | None:
     """Return the properties of the secret ID with this accessor. Raise NotFound if there is none."""
-    secret = find(engine, _accessed(engine, request))
+    secret = find(engine, _find_key_by_accessor(engine, request))
     if secret is None:
         raise NotFound(_NO_ACCESSOR)
-    return Response(data=_describe(secret))
+    return Response(data=_describe_secret_id(secret))
 
 
 async def destroy_accessor(engine: AppRoleEngine, request: Request) -> Response | None:
     """Destroy the secret ID with this accessor. Raise NotFound if there is none."""
-    await _end(engine, request, _accessed(engine, request))
+    await _destroy_secret_id(engine, request, _find_key_by_accessor(engine, request))
     return None
 
 
-async def _end(engine: AppRoleEngine, request: Request, key: str) -> None:
+async def _destroy_secret_id(engine: AppRoleEngine, request: Request, key: str) -> None:
     """Delete a secret ID and rewrite its role, which invalidates logins that are waiting for MFA.
 
     Those logins cannot depend on the secret ID's own record, because its last use also deletes it.
@@ -152,7 +152,7 @@ async def _end(engine: AppRoleEngine, request: Request, key: str) -> None:
 _NO_ACCESSOR: Final = "no secret id of the role has this accessor"
 
 
-def _role(engine: AppRoleEngine, request: Request) -> Role:
+def _require_role(engine: AppRoleEngine, request: Request) -> Role:
     name = ROLES.key(request)
     role = engine.role(name)
     if role is None:
@@ -160,26 +160,26 @@ def _role(engine: AppRoleEngine, request: Request) -> Role:
     return role
 
 
-def _named(engine: AppRoleEngine, request: Request) -> str:
+def _find_key_by_secret_id(engine: AppRoleEngine, request: Request) -> str:
     """Return the storage key of the request's secret ID. Raise BadRequest if it is missing or the role is unknown."""
     secret_id = str(request.get("secret_id", ""))
     if not secret_id:
         raise BadRequest("missing secret_id")
-    return key_of(_role(engine, request), secret_id)
+    return key_of(_require_role(engine, request), secret_id)
 
 
-def _accessed(engine: AppRoleEngine, request: Request) -> str:
+def _find_key_by_accessor(engine: AppRoleEngine, request: Request) -> str:
     """Return the storage key of the secret ID with the request's accessor. Raise BadRequest or NotFound."""
     accessor = str(request.get("secret_id_accessor", ""))
     if not accessor:
         raise BadRequest("missing secret_id_accessor")
-    key = key_of_accessor(engine, _role(engine, request), accessor)
+    key = key_of_accessor(engine, _require_role(engine, request), accessor)
     if key is None:
         raise NotFound(_NO_ACCESSOR)
     return key
 
 
-def _describe(secret: SecretID) -> dict[str, Any]:
+def _describe_secret_id(secret: SecretID) -> dict[str, Any]:
     return {
         "cidr_list": list(secret.bound_cidrs),
         "creation_time": format_micros(micros(secret.created)),

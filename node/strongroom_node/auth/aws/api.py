@@ -34,7 +34,7 @@ class AWSAccount(AWS):
         self._client = engine.client()
         super().__init__(keys, engine.system.now, max_retries=self._client.max_retries)
 
-    async def _ask_iam(self, principal: Principal, action: str, parameter: str) -> ET.Element:
+    async def _call_iam(self, principal: Principal, action: str, parameter: str) -> ET.Element:
         """Call an IAM action, passing the principal's name as `parameter`."""
         partition = partition_named(principal.partition)
         url = self._client.iam_endpoint or f"https://{partition.iam_host}"
@@ -46,7 +46,7 @@ class AWSAccount(AWS):
         Raises AWSRefused if the principal does not exist in that account.
         """
         kind = {"user": "User", "role": "Role", "instance-profile": "InstanceProfile"}[principal.kind]
-        root = await self._ask_iam(principal, f"Get{kind}", f"{kind}Name")
+        root = await self._call_iam(principal, f"Get{kind}", f"{kind}Name")
         arn, unique_id = (root.findtext(f".//{{*}}{kind}/{{*}}{name}", "") for name in ("Arn", f"{kind}Id"))
         if not unique_id or parse_arn(arn).canonical != principal.canonical:
             raise AWSRefused(f"Get{kind}", "the account of the keys is another one: configure config/sts for this one")
@@ -54,7 +54,7 @@ class AWSAccount(AWS):
 
     async def role_of_profile(self, profile: Principal) -> str:
         """Return the ARN of an instance profile's role, or "" if it has none in the profile's account."""
-        root = await self._ask_iam(profile, "GetInstanceProfile", "InstanceProfileName")
+        root = await self._call_iam(profile, "GetInstanceProfile", "InstanceProfileName")
         arn = root.findtext(".//{*}Roles/{*}member/{*}Arn", "")
         return arn if arn.split(":")[4:5] == [profile.account] else ""
 
@@ -73,7 +73,7 @@ class AWSAccount(AWS):
             raise
         owner = root.findtext("{*}reservationSet/{*}item/{*}ownerId", "")
         item = root.find("{*}reservationSet/{*}item/{*}instancesSet/{*}item")
-        found = None if item is None or owner != account else _instance(item)
+        found = None if item is None or owner != account else _parse_instance(item)
         if found is None or found.id != instance_id or found.state != "running":
             raise PermissionDenied("failed to verify instance ID: it is not running in the account")
         return found
@@ -101,7 +101,7 @@ async def connect(engine: AWSEngine, account: str) -> AWSAccount:
     return aws if other is None else AWSAccount(engine, await aws.take_on(other.sts_role, other.external_id))
 
 
-def _instance(item: ET.Element) -> Instance:
+def _parse_instance(item: ET.Element) -> Instance:
     return Instance(
         id=item.findtext("{*}instanceId", ""),
         state=item.findtext("{*}instanceState/{*}name", ""),

@@ -66,7 +66,7 @@ def read_request(fields: dict[str, Any], client: Client) -> SignedRequest:
     """Validate the caller's signed request for forwarding. Raise BadRequest for any missing or unexpected part."""
     if fields["iam_http_request_method"] != "POST":
         raise BadRequest("invalid iam_http_request_method; currently only 'POST' is supported")
-    url, body = _decoded(fields, "iam_request_url"), _decoded(fields, "iam_request_body")
+    url, body = _decode_field(fields, "iam_request_url"), _decode_field(fields, "iam_request_body")
     if body not in _BODIES:
         raise BadRequest("iam_request_body must ask for GetCallerIdentity and nothing else")
     headers = _read_headers(fields["iam_request_headers"])
@@ -76,8 +76,8 @@ def read_request(fields: dict[str, Any], client: Client) -> SignedRequest:
     names = authorization["names"].split(";")
     if client.iam_server_id_header_value:
         _check_server_id(headers, names, client.iam_server_id_header_value)
-    target = _target(client, authorization["region"])
-    host = _host_of(url, headers, target)
+    target = _select_sts_endpoint(client, authorization["region"])
+    host = _validate_signed_host(url, headers, target)
     allowed = _HEADERS.union(name.lower() for name in client.allowed_sts_header_values)
     sent = {"authorization": headers["authorization"], "content-type": FORM}
     for name in names:
@@ -90,7 +90,7 @@ def read_request(fields: dict[str, Any], client: Client) -> SignedRequest:
     return SignedRequest(target, sent, body)
 
 
-def _decoded(fields: dict[str, Any], name: str) -> bytes:
+def _decode_field(fields: dict[str, Any], name: str) -> bytes:
     try:
         return decode_base64(fields[name][:INPUT_CHARACTERS_MAX])
     except Base64Invalid as error:
@@ -133,7 +133,7 @@ def _check_server_id(headers: dict[str, str], signed: list[str], wanted: str) ->
         raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: vault header wasn't signed")
 
 
-def _target(client: Client, region: str) -> str:
+def _select_sts_endpoint(client: Client, region: str) -> str:
     """Return the STS endpoint. The caller can choose only the region, and only if the operator allows that."""
     if client.sts_endpoint:
         return endpoint_url(client.sts_endpoint)
@@ -142,7 +142,7 @@ def _target(client: Client, region: str) -> str:
     return STS
 
 
-def _host_of(url: bytes, headers: dict[str, str], target: str) -> str:
+def _validate_signed_host(url: bytes, headers: dict[str, str], target: str) -> str:
     """Return the host that the request was signed for. Raise BadRequest unless it is STS or the configured host."""
     try:
         parts = urlsplit(url.decode("ascii"))

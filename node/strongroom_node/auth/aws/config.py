@@ -37,14 +37,14 @@ def _describe_client(client: Client) -> dict[str, Any]:
     return settings | ENTERPRISE_DEFAULTS
 
 
-def _changed_client(before: Client | None, request: Request) -> Client:
+def _update_client(before: Client | None, request: Request) -> Client:
     """Return the client configuration updated with the request's fields. Raise BadRequest for an invalid endpoint."""
     for name in ("endpoint", "iam_endpoint", "sts_endpoint"):
         check_endpoint(name, request.get(name, ""))
     return updated(before or Client(), request)
 
 
-def _changed_identity(before: Identity | None, request: Request) -> Identity:
+def _update_identity(before: Identity | None, request: Request) -> Identity:
     """Return the updated identity settings, or raise BadRequest. The value `default` resets a metadata list."""
     unset = {name: getattr(Identity(), name) for name in _METADATA if request.fields.get(name) == ["default"]}
     identity = updated(before or Identity(), request, **unset)
@@ -57,7 +57,7 @@ def _changed_identity(before: Identity | None, request: Request) -> Identity:
     return identity
 
 
-def _wanted_account(_before: Account | None, request: Request) -> Account:
+def _build_account(_before: Account | None, request: Request) -> Account:
     """Build an account's STS role setting from the request. Raise BadRequest for an invalid ARN."""
     role = request.get("sts_role", "")
     try:
@@ -87,7 +87,7 @@ PATHS = (
         fields=_CLIENT_FIELDS,
         describe=_describe_client,
         answer=ENTERPRISE_ANSWER,
-        decide=_changed_client,
+        decide=_update_client,
         delete=CLIENT.delete,
         has_create=True,
         help="Configure how AWS is asked.",
@@ -101,7 +101,7 @@ PATHS = (
             "ec2_metadata": StringList("What tokens and aliases of instances tell."),
         },
         describe=msgspec.structs.asdict,
-        decide=_changed_identity,
+        decide=_update_identity,
         help="Configure what identity gets to know.",
     ),
     *ACCOUNTS.paths(
@@ -112,7 +112,7 @@ PATHS = (
             "external_id": Text("External id that taking on the role needs."),
         },
         describe=msgspec.structs.asdict,
-        decide=_wanted_account,
+        decide=_build_account,
         has_create=True,
         help="Manage the role that speaks for an account.",
         list_help="List accounts for which a role speaks.",

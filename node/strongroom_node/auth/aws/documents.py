@@ -59,12 +59,14 @@ class Certificate(msgspec.Struct, frozen=True, kw_only=True):
     type: str
 
 
-def _check_number(tx: Transaction, _name: str, before: Certificate | None, _after: Certificate | None) -> None:
+def _check_certificate_count(
+    tx: Transaction, _name: str, before: Certificate | None, _after: Certificate | None
+) -> None:
     if before is None and len(CERTIFICATES.names(tx)) >= CERTIFICATES_MAX:
         raise BadRequest(f"more than {CERTIFICATES_MAX} certificates")
 
 
-CERTIFICATES: Final = Records("certificate/", Certificate, field="cert_name", on_change=_check_number)
+CERTIFICATES: Final = Records("certificate/", Certificate, field="cert_name", on_change=_check_certificate_count)
 
 
 class Document(msgspec.Struct, frozen=True, rename="camel"):
@@ -96,16 +98,21 @@ def read_document(engine: AWSEngine, fields: dict[str, Any]) -> Document:
         raise BadRequest("either pkcs7, or identity with its signature, needs to be provided")
     try:
         if given[PKCS7]:
-            return msgspec.json.decode(verified_content(given[PKCS7], _trusted(engine, PKCS7)), type=Document)
+            return msgspec.json.decode(
+                verified_content(given[PKCS7], _load_trusted_certificates(engine, PKCS7)), type=Document
+            )
         signature, content = given["signature"], given[PLAIN]
-        if any(is_signed(certificate, signature, content, hashes.SHA256()) for certificate in _trusted(engine, PLAIN)):
+        if any(
+            is_signed(certificate, signature, content, hashes.SHA256())
+            for certificate in _load_trusted_certificates(engine, PLAIN)
+        ):
             return msgspec.json.decode(content, type=Document)
     except (ValueError, msgspec.DecodeError, IndexError) as error:
         raise PermissionDenied("failed to verify the signature of the instance identity document") from error
     raise PermissionDenied("failed to verify the signature of the instance identity document")
 
 
-def _trusted(engine: AWSEngine, kind: str) -> list[x509.Certificate]:
+def _load_trusted_certificates(engine: AWSEngine, kind: str) -> list[x509.Certificate]:
     pems = [certificate.pem for certificate in CERTIFICATES.all(engine.view).values() if certificate.type == kind]
     return [load(pem) for pem in [*pems, *([COMMERCIAL] if kind == PKCS7 else [])]]
 
@@ -116,7 +123,7 @@ def load(pem: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(pem.encode())
 
 
-def _wanted(_before: Certificate | None, request: Request) -> Certificate:
+def _build_certificate(_before: Certificate | None, request: Request) -> Certificate:
     """Build a trusted certificate record from the request. Raise BadRequest if it is invalid."""
     kind = request.get("type", PKCS7)
     if kind not in {PKCS7, PLAIN}:
@@ -137,7 +144,7 @@ _LISTED, _ONE = CERTIFICATES.paths(
         "type": Text("pkcs7 for documents in PKCS #7, identity for documents with a signature beside.", default=PKCS7),
     },
     describe=lambda certificate: {"aws_public_cert": certificate.pem, "type": certificate.type},
-    decide=_wanted,
+    decide=_build_certificate,
     has_create=True,
     help="Manage certificates that vouch for identity documents.",
     list_help="List the certificates that were configured.",

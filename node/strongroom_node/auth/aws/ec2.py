@@ -44,7 +44,7 @@ async def login(engine: AWSEngine, request: Request) -> Response:
         raise BadRequest(f"client nonce exceeding the limit of {NONCE_CHARACTERS_MAX} characters")
     made = random_uuid() if nonce is None else nonce
     now = engine.system.now()
-    ends = now + _longest(engine, role, tag.max_ttl)
+    ends = now + _compute_entry_ttl(engine, role, tag.max_ttl)
     with engine.view.transaction() as tx:
         before = entry_of(tx, INSTANCES, instance.id)
         entry = admit(before, document, made, role, tag)
@@ -54,10 +54,10 @@ async def login(engine: AWSEngine, request: Request) -> Response:
         put_entry(tx, INSTANCES, instance.id, entry)
     await tx.commit()
     more = {"nonce": made} if nonce is None and not entry.once else {}
-    return Response(login=_login(engine, role, document, name, tag, more))
+    return Response(login=_build_login(engine, role, document, name, tag, more))
 
 
-def _longest(engine: AWSEngine, role: Role, max_ttl: float) -> float:
+def _compute_entry_ttl(engine: AWSEngine, role: Role, max_ttl: float) -> float:
     """Return how long a login or renewal keeps an instance on the access list: the longest possible token TTL."""
     return max(role.token.max_ttl, max_ttl, engine.system.max_lease_ttl())
 
@@ -83,7 +83,7 @@ def admit(before: Entry | None, document: Document, nonce: str, role: Role, tag:
     return msgspec.structs.replace(before, nonce="" if once else nonce, pending_time=document.pending_time, once=once)
 
 
-def _login(
+def _build_login(
     engine: AWSEngine, role: Role, document: Document, name: str, tag: Tag, more_metadata: dict[str, str]
 ) -> Login:
     known = {
@@ -97,7 +97,7 @@ def _login(
     }
     identity = engine.identity()
     metadata = {what: known[what] for what in identity.ec2_metadata}
-    token = _shortened(role.token, tag.max_ttl)
+    token = _cap_max_ttl(role.token, tag.max_ttl)
     return Login(
         alias=known[identity.ec2_alias],
         alias_metadata=metadata,
@@ -115,7 +115,7 @@ def _login(
     )
 
 
-def _shortened(token: TokenParams, max_ttl: float) -> TokenParams:
+def _cap_max_ttl(token: TokenParams, max_ttl: float) -> TokenParams:
     """Cap the token's max TTL at that of the role tag; 0 means no limit."""
     shorter = min(token.max_ttl, max_ttl) if token.max_ttl and max_ttl else token.max_ttl or max_ttl
     return msgspec.structs.replace(token, max_ttl=shorter)
@@ -128,19 +128,19 @@ async def renew(engine: AWSEngine, request: Request, role: Role, known: dict[str
     """
     if request.auth is None:
         raise PermissionDenied
-    _listed(engine.view, known["instance_id"])
+    _require_access_entry(engine.view, known["instance_id"])
     aws = await connect(engine, known["account_id"])
     await aws.instance(known["instance_id"], known["region"], known["account_id"])
     now = engine.system.now()
-    ends = now + _longest(engine, role, known["max_ttl"])
+    ends = now + _compute_entry_ttl(engine, role, known["max_ttl"])
     with engine.view.transaction() as tx:
-        entry = _listed(tx, known["instance_id"])
+        entry = _require_access_entry(tx, known["instance_id"])
         put_entry(tx, INSTANCES, known["instance_id"], msgspec.structs.replace(entry, updated=now, expires=ends))
     await tx.commit()
-    return Response(login=Renewal(token=_shortened(role.token, known["max_ttl"])))
+    return Response(login=Renewal(token=_cap_max_ttl(role.token, known["max_ttl"])))
 
 
-def _listed(source: Any, instance_id: str) -> Entry:
+def _require_access_entry(source: Any, instance_id: str) -> Entry:
     """Return an instance's access list entry from a view or transaction. Raise PermissionDenied if it has none."""
     entry = entry_of(source, INSTANCES, instance_id)
     if entry is None:

@@ -18,13 +18,13 @@ async def check_instance(aws: AWSAccount, role: Role, instance: Instance, accoun
     }
     for name, value in plain.items():
         if role.bounds.get(name) and value not in role.bounds[name]:
-            raise _refused(name)
+            raise _build_constraint_error(name)
     profiles, roles = role.bounds.get("bound_iam_instance_profile_arn"), role.bounds.get("bound_iam_role_arn")
     if profiles and not is_bound(instance.profile, profiles):
-        raise _refused("bound_iam_instance_profile_arn")
+        raise _build_constraint_error("bound_iam_instance_profile_arn")
     if roles and (not instance.profile or not is_bound(await aws.role_of_profile(parse_arn(instance.profile)), roles)):
-        raise _refused("bound_iam_role_arn")
+        raise _build_constraint_error("bound_iam_role_arn")
 
 
-def _refused(name: str) -> PermissionDenied:
+def _build_constraint_error(name: str) -> PermissionDenied:
     return PermissionDenied(f"error validating instance: it does not satisfy {name} of the role")

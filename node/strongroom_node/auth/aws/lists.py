@@ -59,34 +59,34 @@ TIDY: Final = {kind: Records(f"config/tidy/{kind}", Tidy) for kind in (INSTANCES
 
 def entry_of(source: Any, kind: str, name: str) -> Entry | None:
     """Return an entry as a view or transaction sees it, or None."""
-    found: Entry | None = source.get_checked(_key(kind, name), _decode)
+    found: Entry | None = source.get_checked(_build_entry_key(kind, name), _decode)
     return found
 
 
 def put_entry(tx: Transaction, kind: str, name: str, entry: Entry) -> None:
     """Write an entry and its expiry index key."""
     remove_entry(tx, kind, name)
-    tx.put(_key(kind, name), _encode(entry))
-    tx.put(_due(kind, entry.expires, name), b"")
+    tx.put(_build_entry_key(kind, name), _encode(entry))
+    tx.put(_build_expiry_key(kind, entry.expires, name), b"")
 
 
 def remove_entry(tx: Transaction, kind: str, name: str) -> None:
     """Delete an entry and its expiry index key, if it exists."""
     before = entry_of(tx, kind, name)
     if before is not None:
-        tx.delete(_key(kind, name))
-        tx.delete(_due(kind, before.expires, name))
+        tx.delete(_build_entry_key(kind, name))
+        tx.delete(_build_expiry_key(kind, before.expires, name))
 
 
 async def tidy_due(engine: AWSEngine) -> None:
     """Delete entries that expired more than the safety buffer ago, in lists that have periodic tidy enabled."""
     for kind in (INSTANCES, TAGS):
-        settings = _tidy(engine, kind)
+        settings = _get_tidy_settings(engine, kind)
         if not settings.disable_periodic_tidy:
-            await _remove_ended(engine, kind, settings.safety_buffer)
+            await _remove_expired(engine, kind, settings.safety_buffer)
 
 
-async def _remove_ended(engine: AWSEngine, kind: str, buffer_seconds: float) -> None:
+async def _remove_expired(engine: AWSEngine, kind: str, buffer_seconds: float) -> None:
     last = f"{micros(max(0.0, engine.system.now() - buffer_seconds)):016x}"
     while True:
         ended = [due for due in engine.view.walk(f"due/{kind}/", limit=PAGE) if due[:16] <= last]
@@ -97,20 +97,20 @@ async def _remove_ended(engine: AWSEngine, kind: str, buffer_seconds: float) -> 
                 tx.delete(f"due/{kind}/{due}")
                 name = decode_base64url(due[17:]).decode()
                 entry = entry_of(tx, kind, name)  # a write in flight may have extended it
-                if entry is not None and _due(kind, entry.expires, name).endswith(due):
+                if entry is not None and _build_expiry_key(kind, entry.expires, name).endswith(due):
                     remove_entry(tx, kind, name)
         await tx.commit()
 
 
-def _tidy(engine: AWSEngine, kind: str) -> Tidy:
+def _get_tidy_settings(engine: AWSEngine, kind: str) -> Tidy:
     return TIDY[kind].get(engine.view) or Tidy()
 
 
-def _key(kind: str, name: str) -> str:
+def _build_entry_key(kind: str, name: str) -> str:
     return f"{kind}/{encode_base64url(name.encode())}"  # tags contain slashes
 
 
-def _due(kind: str, at: float, name: str) -> str:
+def _build_expiry_key(kind: str, at: float, name: str) -> str:
     return f"due/{kind}/{micros(at):016x}/{encode_base64url(name.encode())}"
 
 
@@ -118,12 +118,12 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Entry).decode
 
 
-async def _list(kind: str, engine: AWSEngine, _request: Request) -> Response | None:
+async def _list_entries(kind: str, engine: AWSEngine, _request: Request) -> Response | None:
     return listing(sorted(decode_base64url(name).decode() for name in engine.view.list_page(f"{kind}/")))
 
 
-async def _read(kind: str, engine: AWSEngine, request: Request) -> Response | None:
-    entry = entry_of(engine.view, kind, _named(kind, request))
+async def _read_entry(kind: str, engine: AWSEngine, request: Request) -> Response | None:
+    entry = entry_of(engine.view, kind, _parse_entry_name(kind, request))
     if entry is None:
         return None
     data = {
@@ -141,19 +141,19 @@ async def _read(kind: str, engine: AWSEngine, request: Request) -> Response | No
     return Response(data=data)
 
 
-async def _write(kind: str, update: Update, engine: AWSEngine, request: Request) -> Response | None:
-    await update(engine, _named(kind, request))
+async def _write_entry(kind: str, update: Update, engine: AWSEngine, request: Request) -> Response | None:
+    await update(engine, _parse_entry_name(kind, request))
     return None
 
 
-async def _delete(kind: str, engine: AWSEngine, request: Request) -> Response | None:
+async def _delete_entry(kind: str, engine: AWSEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
-        remove_entry(tx, kind, _named(kind, request))
+        remove_entry(tx, kind, _parse_entry_name(kind, request))
     await tx.commit()
     return None
 
 
-def _named(kind: str, request: Request) -> str:
+def _parse_entry_name(kind: str, request: Request) -> str:
     """Return the entry name from the URL. A role tag may be in base64, because it is not URL-safe."""
     name: str = request.fields["name"]
     if kind == TAGS and not name.startswith("v1:"):
@@ -169,7 +169,7 @@ def _describe_tidy(settings: Tidy) -> dict[str, Any]:
 
 
 async def _tidy_now(kind: str, engine: AWSEngine, request: Request) -> Response | None:
-    await _remove_ended(engine, kind, request.get("safety_buffer", BUFFER_SECONDS))
+    await _remove_expired(engine, kind, request.get("safety_buffer", BUFFER_SECONDS))
     return None
 
 
@@ -179,13 +179,13 @@ def list_paths(kind: str, update: Update | None = None) -> tuple[Path, ...]:
     what, paths = "instances that logged in" if kind == INSTANCES else "role tags that are denied", []
     for name in (kind, _OLD_NAMES[kind]):
         paths += [
-            Path(name, list=partial(_list, kind), help=f"List {what}."),
+            Path(name, list=partial(_list_entries, kind), help=f"List {what}."),
             Path(
                 f"{name}/{{name+}}",
                 fields={"name": Text("Id of the instance." if kind == INSTANCES else "The tag, or it in base64.")},
-                read=partial(_read, kind),
-                update=None if update is None else partial(_write, kind, update),
-                delete=partial(_delete, kind),
+                read=partial(_read_entry, kind),
+                update=None if update is None else partial(_write_entry, kind, update),
+                delete=partial(_delete_entry, kind),
                 help=f"Manage {what}.",
             ),
             *TIDY[kind].paths(

@@ -112,7 +112,7 @@ async def _is_bound(engine: AWSEngine, role: Role, principal: Principal, arn: st
     wildcards = tuple(bound for bound in role.principals if is_wildcard(bound))
     if _is_named(role, principal, arn, user_id) or is_bound_anyway(principal, wildcards):
         return True
-    return bool(wildcards) and is_bound(await _with_path(engine, principal, arn, user_id), wildcards)
+    return bool(wildcards) and is_bound(await _resolve_full_arn(engine, principal, arn, user_id), wildcards)
 
 
 def _is_named(role: Role, principal: Principal, arn: str, user_id: str) -> bool:
@@ -125,7 +125,7 @@ def _is_named(role: Role, principal: Principal, arn: str, user_id: str) -> bool:
     return principal.canonical in role.principals or arn in role.principals
 
 
-async def _with_path(engine: AWSEngine, principal: Principal, arn: str, user_id: str) -> str:
+async def _resolve_full_arn(engine: AWSEngine, principal: Principal, arn: str, user_id: str) -> str:
     """Return the principal's ARN including its path, which the ARN of an assumed role lacks."""
     if principal.kind == "user":
         return arn

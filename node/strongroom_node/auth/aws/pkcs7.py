@@ -48,7 +48,7 @@ def verified_content(data: bytes, certificates: list[x509.Certificate]) -> bytes
 
     Raises ValueError for malformed data and for any other signature.
     """
-    outer = _read(data, 0, 0)[0]
+    outer = _parse_value(data, 0, 0)[0]
     if not outer.children or outer.children[0].value != _SIGNED_DATA:
         raise ValueError("not signed data")
     signed = outer.child(1, _CONTEXT_0).child(0)
@@ -62,7 +62,7 @@ def verified_content(data: bytes, certificates: list[x509.Certificate]) -> bytes
         raise ValueError("unknown hash")
     covered, signature = content, signer.children[-1]
     if signer.children[3].tag == _CONTEXT_0:
-        covered = _attributes(signer.children[3], content, algorithm)
+        covered = _verify_attributes(signer.children[3], content, algorithm)
     if signature.tag != _OCTETS or not any(
         is_signed(certificate, signature.value, covered, algorithm) for certificate in certificates
     ):
@@ -85,7 +85,7 @@ def is_signed(certificate: x509.Certificate, signature: bytes, data: bytes, algo
     return True
 
 
-def _attributes(attributes: _Node, content: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
+def _verify_attributes(attributes: _Node, content: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
     """Check the content digest in the authenticated attributes, and return them encoded as the SET that is signed."""
     digest = hashes.Hash(algorithm)
     digest.update(content)
@@ -97,7 +97,7 @@ def _attributes(attributes: _Node, content: bytes, algorithm: hashes.HashAlgorit
     return bytes([_SET]) + attributes.encoded[1:]
 
 
-def _read(data: bytes, start: int, depth: int) -> tuple[_Node, int]:
+def _parse_value(data: bytes, start: int, depth: int) -> tuple[_Node, int]:
     """Parse the value at `start`. Return it and the offset of the next value. Each byte is read once."""
     if depth > DEPTH_MAX or start + 2 > len(data):
         raise ValueError("too deep, or cut off")
@@ -114,7 +114,7 @@ def _read(data: bytes, start: int, depth: int) -> tuple[_Node, int]:
             return _Node(tag, data[at:end], (), data[start:end]), end
     children: list[_Node] = []
     while at != end and (end is not None or data[at : at + 2] != b"\0\0"):
-        child, at = _read(data, at, depth + 1)
+        child, at = _parse_value(data, at, depth + 1)
         children.append(child)
         if end is not None and at > end:
             raise ValueError("a value that ends after what holds it")

@@ -40,7 +40,7 @@ _PLAIN: Final = (
 _REGION: Final = re.compile(r"[a-z0-9-]{1,32}")
 
 
-def _describe(role: Role) -> dict[str, Any]:
+def _describe_role(role: Role) -> dict[str, Any]:
     """Return a role's constraints and token parameters in API format."""
     data: dict[str, Any] = {
         "auth_type": role.auth_type,
@@ -57,10 +57,10 @@ def _describe(role: Role) -> dict[str, Any]:
 async def write(engine: AWSEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. Resolve the bound principals to their AWS unique IDs."""
     before = ROLES.find(engine, request)
-    role = _changed(before, request)
+    role = _update_role(before, request)
     ids = role.principal_ids
     if request.has("bound_iam_principal_arn") or before is None or before.resolves_ids != role.resolves_ids:
-        ids = await _ids_of(engine, role)
+        ids = await _resolve_unique_ids(engine, role)
 
     def resolved(now: Role | None, _request: Request) -> Role:
         if now != before:
@@ -71,7 +71,7 @@ async def write(engine: AWSEngine, request: Request) -> Response | None:
     return None
 
 
-async def _ids_of(engine: AWSEngine, role: Role) -> tuple[str, ...]:
+async def _resolve_unique_ids(engine: AWSEngine, role: Role) -> tuple[str, ...]:
     """Return the unique IDs of the bound principals, so that one recreated under the same name does not match."""
     ids = []
     for arn in role.principals if role.resolves_ids else ():
@@ -84,7 +84,7 @@ async def _ids_of(engine: AWSEngine, role: Role) -> tuple[str, ...]:
     return tuple(ids)
 
 
-def _changed(before: Role | None, request: Request) -> Role:
+def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     kind = request.get("auth_type", IAM) if before is None else request.fields.get("auth_type", before.auth_type)
     if kind not in {IAM, EC2}:
@@ -101,11 +101,11 @@ def _changed(before: Role | None, request: Request) -> Role:
         if before is not None and before.resolves_ids and not changes["resolves_ids"]:
             raise BadRequest("changing resolve_aws_unique_ids from true to false is not allowed")
     role = msgspec.structs.replace(role, token=parse_token_params(request, role.token), **changes)
-    _check(role)
+    _validate_role(role)
     return role
 
 
-def _check(role: Role) -> None:
+def _validate_role(role: Role) -> None:
     """Raise BadRequest for inconsistent settings. A constraint that is never checked would admit any caller."""
     infers, is_ec2 = bool(role.inferred_entity_type), role.auth_type == EC2
     given = [name for name, values in role.bounds.items() if values]
@@ -155,7 +155,7 @@ PATHS = (
             **TOKEN_FIELDS,
             **REPLACED_FIELDS,
         },
-        describe=_describe,
+        describe=_describe_role,
         write=write,
         answer={
             "bound_iam_principal_id": StringList("AWS' ids of the principals."),

@@ -42,17 +42,17 @@ class Tag(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         if self.max_ttl:
             parts.append(f"t={int(self.max_ttl)}")
         text = ":".join(parts)
-        return f"{text}:{_mac(key, text)}"
+        return f"{text}:{_compute_mac(key, text)}"
 
 
-def _mac(key: bytes, text: str) -> str:
+def _compute_mac(key: bytes, text: str) -> str:
     return encode_base64(hmac.digest(key, text.encode(), "sha256"))
 
 
 def read_tag(value: str, key: bytes) -> Tag:
     """Parse a tag value. Raise ValueError unless it was signed with the role's key."""
     text, _, mac = value.rpartition(":")
-    if not hmac.compare_digest(mac.encode(), _mac(key, text).encode()):
+    if not hmac.compare_digest(mac.encode(), _compute_mac(key, text).encode()):
         raise ValueError("role tag signature verification failed")
     parts = dict(part.partition("=")[::2] for part in text.split(":")[2:])
     policies = parts.get("p")

@@ -34,9 +34,9 @@ class Names:
 
     def __init__(self, leaf: x509.Certificate) -> None:
         """Read the subject and its alternative names."""
-        self.common = _attributes(leaf, NameOID.COMMON_NAME)[-1:]
-        self.units = _attributes(leaf, NameOID.ORGANIZATIONAL_UNIT_NAME)
-        self.organizations = _attributes(leaf, NameOID.ORGANIZATION_NAME)
+        self.common = _read_subject_attributes(leaf, NameOID.COMMON_NAME)[-1:]
+        self.units = _read_subject_attributes(leaf, NameOID.ORGANIZATIONAL_UNIT_NAME)
+        self.organizations = _read_subject_attributes(leaf, NameOID.ORGANIZATION_NAME)
         self.dns: list[str] = []
         self.emails: list[str] = []
         self.uris: list[str] = []
@@ -51,10 +51,10 @@ class Names:
 
 def extension_texts(leaf: x509.Certificate) -> dict[str, str]:
     """Return the extension values by OID. A value that is not an ASN.1 string is returned as an empty string."""
-    return {each.oid.dotted_string: _text_of(each.value.public_bytes()) for each in leaf.extensions}
+    return {each.oid.dotted_string: _decode_asn1_string(each.value.public_bytes()) for each in leaf.extensions}
 
 
-def _attributes(leaf: x509.Certificate, kind: x509.ObjectIdentifier) -> list[str]:
+def _read_subject_attributes(leaf: x509.Certificate, kind: x509.ObjectIdentifier) -> list[str]:
     return [str(each.value) for each in leaf.subject.get_attributes_for_oid(kind)]
 
 
@@ -72,7 +72,7 @@ def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
     return True
 
 
-def _text_of(value: bytes) -> str:
+def _decode_asn1_string(value: bytes) -> str:
     try:
         element = asn1.decode_der(asn1.TLV, value)
         return bytes(element.data).decode(_CODECS[element.tag_bytes[0]])

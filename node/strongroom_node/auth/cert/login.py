@@ -36,20 +36,20 @@ class Match(NamedTuple):
 
 async def login(engine: CertEngine, request: Request) -> Response | None:
     """Log in with the requested role, or with the first role that matches the client certificate."""
-    chain = _presented(request)
-    match = await _find(engine, chain, str(request.get("name", "")).lower())
+    chain = _parse_client_chain(request)
+    match = await _find_matching_role(engine, chain, str(request.get("name", "")).lower())
     role = match.loaded.role
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
     leaf = chain[0]
-    metadata = _metadata(match, leaf)
+    metadata = _build_metadata(match, leaf)
     return Response(
         login=Login(
             alias=metadata["common_name"],
             alias_metadata=metadata if engine.config().enable_identity_alias_metadata else {},
             display_name=role.display_name,
             metadata=metadata,
-            internal={_KEY: _key_of(leaf)},
+            internal={_KEY: _hash_public_key(leaf)},
             token=role.token,
             records=(ROLES.folder + match.name, REVOKED),
         )
@@ -64,9 +64,9 @@ async def renew(engine: CertEngine, request: Request) -> Response | None:
     if token is None or loaded is None:
         raise BadRequest("failed to renew entry: the role does not exist any more")
     if not engine.config().disable_binding:
-        chain = _presented(request)
-        await _find(engine, chain, name)
-        if request.secret_data.get(_KEY) != _key_of(chain[0]):
+        chain = _parse_client_chain(request)
+        await _find_matching_role(engine, chain, name)
+        if request.secret_data.get(_KEY) != _hash_public_key(chain[0]):
             raise BadRequest(
                 "failed to renew entry: client identity during renewal not matching client identity used during login"
             )
@@ -75,7 +75,7 @@ async def renew(engine: CertEngine, request: Request) -> Response | None:
     return Response(login=Renewal(token=params))
 
 
-def _presented(request: Request) -> Chain:
+def _parse_client_chain(request: Request) -> Chain:
     """Return the client's certificate and intermediates. Raise BadRequest if they are missing or malformed."""
     if not request.client_certificate:
         raise BadRequest("no client certificate found")
@@ -86,7 +86,7 @@ def _presented(request: Request) -> Chain:
         raise BadRequest("the client certificate cannot be read") from None
 
 
-async def _find(engine: CertEngine, chain: Chain, name: str) -> Match:
+async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Match:
     """Return the first matching role, trying only `name` if it is set. Raise BadRequest if none matches."""
     asked = engine.role(name) if is_name(name) else None
     roles = engine.roles() if not name else {name: asked} if asked is not None else {}
@@ -138,28 +138,28 @@ def _is_revoked(chain: Chain, lists: Mapping[str, RevocationList]) -> bool:
     return any(each.names(certificate) for each in lists.values() for certificate in chain)
 
 
-def _key_of(leaf: x509.Certificate) -> str:
+def _hash_public_key(leaf: x509.Certificate) -> str:
     """Return the SHA-256 of the public key. A new certificate for the same key identifies the same client."""
     digest = hashes.Hash(hashes.SHA256())
     digest.update(leaf.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
     return digest.finalize().hex()
 
 
-def _metadata(match: Match, leaf: x509.Certificate) -> dict[str, str]:
+def _build_metadata(match: Match, leaf: x509.Certificate) -> dict[str, str]:
     """Build the token metadata. OIDs are written with dashes, because dots separate the parts of a template."""
     texts = extension_texts(leaf)
     allowed = match.loaded.role.allowed_metadata_extensions
     return {
         **{number.replace(".", "-"): texts[number] for number in allowed if number in texts},
-        "authority_key_id": _key_id(leaf, x509.AuthorityKeyIdentifier),
+        "authority_key_id": _format_key_id(leaf, x509.AuthorityKeyIdentifier),
         "cert_name": match.name,
         "common_name": next(iter(Names(leaf).common), ""),
         "serial_number": str(leaf.serial_number),
-        "subject_key_id": _key_id(leaf, x509.SubjectKeyIdentifier),
+        "subject_key_id": _format_key_id(leaf, x509.SubjectKeyIdentifier),
     }
 
 
-def _key_id(leaf: x509.Certificate, kind: type[x509.AuthorityKeyIdentifier | x509.SubjectKeyIdentifier]) -> str:
+def _format_key_id(leaf: x509.Certificate, kind: type[x509.AuthorityKeyIdentifier | x509.SubjectKeyIdentifier]) -> str:
     try:
         found = leaf.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

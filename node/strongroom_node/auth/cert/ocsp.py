@@ -49,7 +49,7 @@ Asked = tuple[bytes, tuple[str, ...], str, bool, float]
 """Cache key: a certificate and the role's OCSP settings. A response valid for one role may not be for another."""
 
 
-def _asked(role: Role, leaf: x509.Certificate) -> Asked:
+def _build_cache_key(role: Role, leaf: x509.Certificate) -> Asked:
     fingerprint = leaf.fingerprint(hashes.SHA256())
     servers, signers = role.ocsp_servers_override, role.ocsp_ca_certificates
     return fingerprint, servers, signers, role.ocsp_query_all_servers, role.ocsp_this_update_max_age
@@ -81,14 +81,14 @@ async def is_good(role: Role, question: Question, answers: Answers, now: float, 
     The first definite response decides, unless the role requires all servers to agree. Without a definite result,
     `ocsp_fail_open` decides.
     """
-    asked = _asked(role, question.leaf)
+    asked = _build_cache_key(role, question.leaf)
     known = answers.find(asked, now)
     if known is not None:
         return known
-    servers = (role.ocsp_servers_override or _servers_of(question.leaf))[:SERVERS_MAX]
+    servers = (role.ocsp_servers_override or _read_responder_urls(question.leaf))[:SERVERS_MAX]
     found: list[tuple[bool, float]] = []
     for url in servers:
-        answer = await _query(url, question, now, retries=role.ocsp_max_retries)
+        answer = await _query_responder(url, question, now, retries=role.ocsp_max_retries)
         if answer is not None:
             found.append(answer)
             if not answer[0] or not role.ocsp_query_all_servers:
@@ -100,7 +100,7 @@ async def is_good(role: Role, question: Question, answers: Answers, now: float, 
     return verdict
 
 
-async def _query(url: str, question: Question, now: float, *, retries: int) -> tuple[bool, float] | None:
+async def _query_responder(url: str, question: Question, now: float, *, retries: int) -> tuple[bool, float] | None:
     """Return one server's verdict and its expiry, or None without a valid response. Retry 5xx and network errors."""
     # SHA-1 only identifies the issuer here, and many responders support no other hash.
     asked = ocsp.OCSPRequestBuilder().add_certificate(question.leaf, question.issuer, hashes.SHA1()).build()  # noqa: S303
@@ -124,12 +124,12 @@ def read_answer(body: bytes, asked: ocsp.OCSPRequest, question: Question, now: f
             response, question, datetime.fromtimestamp(now, UTC)
         ):
             return None
-        return _verdict(response.responses, asked, now, question.max_age)
+        return _extract_status(response.responses, asked, now, question.max_age)
     except UNREADABLE:
         return None
 
 
-def _verdict(
+def _extract_status(
     responses: Iterable[ocsp.OCSPSingleResponse], asked: ocsp.OCSPRequest, now: float, max_age: float
 ) -> tuple[bool, float] | None:
     at = datetime.fromtimestamp(now, UTC)
@@ -164,11 +164,13 @@ def _is_delegate(certificate: x509.Certificate, trusted: Sequence[x509.Certifica
         return False
     is_in_date = certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
     return (
-        is_in_date and ExtendedKeyUsageOID.OCSP_SIGNING in usages and any(_made(each, certificate) for each in trusted)
+        is_in_date
+        and ExtendedKeyUsageOID.OCSP_SIGNING in usages
+        and any(_has_issued(each, certificate) for each in trusted)
     )
 
 
-def _made(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
     except (InvalidSignature, *UNREADABLE):
@@ -192,7 +194,7 @@ def _has_signed(certificate: x509.Certificate, response: ocsp.OCSPResponse) -> b
     return True
 
 
-def _servers_of(leaf: x509.Certificate) -> tuple[str, ...]:
+def _read_responder_urls(leaf: x509.Certificate) -> tuple[str, ...]:
     """Return the OCSP URLs from the certificate's Authority Information Access extension."""
     try:
         places = leaf.extensions.get_extension_for_class(x509.AuthorityInformationAccess).value

@@ -81,7 +81,9 @@ def serial_bytes(number: int) -> bytes:
     return abs(number).to_bytes((number.bit_length() + 7) // 8)
 
 
-def _note_revoked(tx: Transaction, _key: str, before: RevocationList | None, after: RevocationList | None) -> None:
+def _record_new_revocations(
+    tx: Transaction, _key: str, before: RevocationList | None, after: RevocationList | None
+) -> None:
     """Invalidate logins that are waiting for MFA, unless the new CRL revokes no additional certificates."""
     if after is not None and (
         before is None or before.issuer_text != after.issuer_text or not after.serials <= before.serials
@@ -92,5 +94,5 @@ def _note_revoked(tx: Transaction, _key: str, before: RevocationList | None, aft
 REVOKED: Final = "revoked"
 """Key that is written whenever a CRL revokes a certificate that it did not list before."""
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-LISTS: Final = Records("crl/", RevocationList, on_change=_note_revoked)
+LISTS: Final = Records("crl/", RevocationList, on_change=_record_new_revocations)
 ROLES: Final = Records("cert/", Role)

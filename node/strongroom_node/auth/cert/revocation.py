@@ -45,7 +45,7 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
     text, url = str(request.get("crl", "")), str(request.get("url", ""))
     if not text and not url:
         raise BadRequest("one of 'crl' or 'url' must be provided")
-    found = await _parse(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
+    found = await _parse_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
     await LISTS.change(engine, request, lambda _before, _request: found)
     return done_with_warning(_UNVERIFIED) if found.url and found.is_unverified else None
 
@@ -91,10 +91,10 @@ async def _fetch(engine: CertEngine, url: str) -> RevocationList:
         raise BadRequest(f"failed to fetch CRL: {error}") from None
     if answer.status != 200:
         raise BadRequest(f"failed to fetch CRL: the server answered {answer.status}")
-    return await _parse(engine, answer.body, url)
+    return await _parse_crl(engine, answer.body, url)
 
 
-async def _parse(engine: CertEngine, data: bytes, url: str) -> RevocationList:
+async def _parse_crl(engine: CertEngine, data: bytes, url: str) -> RevocationList:
     authorities = [each for loaded in engine.roles().values() for each in loaded.authorities.certificates]
     return await engine.system.run_blocking(parse_list, data, url, authorities)
 
@@ -142,13 +142,15 @@ def _require_complete(found: x509.CertificateRevocationList) -> None:
                 if point.indirect_crl or point.only_some_reasons:
                     raise BadRequest("this CRL is indirect or for some reasons only: give the complete one")
             case _:
-                _require_known(extension, _LIST_EXTENSIONS)
+                _reject_unknown_critical(extension, _LIST_EXTENSIONS)
     for entry in found:
         for extension in entry.extensions:
-            _require_known(extension, _ENTRY_EXTENSIONS)
+            _reject_unknown_critical(extension, _ENTRY_EXTENSIONS)
 
 
-def _require_known(extension: x509.Extension[x509.ExtensionType], known: tuple[type[x509.ExtensionType], ...]) -> None:
+def _reject_unknown_critical(
+    extension: x509.Extension[x509.ExtensionType], known: tuple[type[x509.ExtensionType], ...]
+) -> None:
     if extension.critical and not isinstance(extension.value, known):
         raise BadRequest(f"the CRL has a critical extension that is not supported: {extension.oid.dotted_string}")
 

@@ -40,7 +40,7 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _changed(before: Role | None, request: Request) -> Role:
+def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     role = before or Role(certificate="")
     token = role.token
@@ -50,20 +50,20 @@ def _changed(before: Role | None, request: Request) -> Role:
     if role.ocsp_max_retries < 0:
         raise BadRequest("ocsp_max_retries cannot be negative")
     role = msgspec.structs.replace(role, display_name=role.display_name or request.fields["name"])
-    _check(role)
+    _validate_certificates(role)
     return role
 
 
-def _check(role: Role) -> None:
+def _validate_certificates(role: Role) -> None:
     """Raise BadRequest for certificates that are malformed or could never be used to log in."""
-    certificates = _certificates(role.certificate, "failed to parse certificate")
+    certificates = _parse_certificates(role.certificate, "failed to parse certificate")
     if role.ocsp_ca_certificates:
-        _certificates(role.ocsp_ca_certificates, "failed to parse ocsp_ca_certificates")
+        _parse_certificates(role.ocsp_ca_certificates, "failed to parse ocsp_ca_certificates")
     if not is_authority(certificates[0]) and not is_for_clients(certificates[0]):
         raise BadRequest("nonCA certificates should have TLS client authentication set as an extended key usage")
 
 
-def _certificates(pem: str, refusal: str) -> tuple[x509.Certificate, ...]:
+def _parse_certificates(pem: str, refusal: str) -> tuple[x509.Certificate, ...]:
     try:
         certificates = read_certificates(pem)
     except ValueError:
@@ -82,7 +82,7 @@ PATHS = ROLES.paths(
         **{name: REPLACED_FIELDS[name] for name in ("bound_cidrs", "max_ttl", "period", "policies", "ttl")},
     },
     describe=Role.describe,
-    decide=_changed,
+    decide=_update_role,
     help="Manage whose certificates may log in.",
     list_help="List roles.",
 )

@@ -65,7 +65,7 @@ class Authorities:
         try:
             return tuple(verifier.verify(leaf, list(between.values())).chain)
         except VerificationError as error:
-            raise Untrusted(_reason(error)) from None
+            raise Untrusted(_extract_reason(error)) from None
 
 
 def is_for_clients(certificate: x509.Certificate) -> bool:
@@ -77,7 +77,7 @@ def is_for_clients(certificate: x509.Certificate) -> bool:
     return not _CLIENT_USAGES.isdisjoint(usages)
 
 
-def _reason(error: VerificationError) -> str:
+def _extract_reason(error: VerificationError) -> str:
     """Return the library's error message without its boilerplate."""
     plain = str(error).removeprefix("validation failed: ").removeprefix("candidates exhausted: ")
     return plain.partition(" (encountered")[0][:200]

@@ -56,30 +56,30 @@ async def who_is(base_url: str, token: str) -> Caller:
     """Return the owner of a token. Raise PermissionDenied if the token is invalid or lacks the required scope."""
     if _TOKEN.fullmatch(token) is None:
         raise BadRequest("invalid token")
-    user = (await _ask(base_url, "user", token, _User))[0]
+    user = (await _fetch_page(base_url, "user", token, _User))[0]
     if not is_key(user.login):  # it becomes the alias name, which policy templates use
         raise PermissionDenied
-    organizations = await _ask_all(base_url, "user/orgs", token, list[Organization])
-    return Caller(user.login, organizations, await _ask_all(base_url, "user/teams", token, list[Team]))
+    organizations = await _fetch_all_pages(base_url, "user/orgs", token, list[Organization])
+    return Caller(user.login, organizations, await _fetch_all_pages(base_url, "user/teams", token, list[Team]))
 
 
 async def organization_id(base_url: str, name: str) -> int:
     """Return an organization's ID, which needs no token. Raise UpstreamFailed or PermissionDenied."""
-    return (await _ask(base_url, f"orgs/{name}", "", Organization))[0].id
+    return (await _fetch_page(base_url, f"orgs/{name}", "", Organization))[0].id
 
 
-async def _ask_all(base_url: str, path: str, token: str, kind: type[list[T]]) -> list[T]:
+async def _fetch_all_pages(base_url: str, path: str, token: str, kind: type[list[T]]) -> list[T]:
     """Fetch all pages of a list. Build each URL locally, so that a Link header cannot send the token elsewhere."""
     found: list[T] = []
     for page in range(1, PAGES_MAX + 1):
-        items, has_more = await _ask(base_url, f"{path}?per_page={PAGE}&page={page}", token, kind)
+        items, has_more = await _fetch_page(base_url, f"{path}?per_page={PAGE}&page={page}", token, kind)
         found += items
         if not has_more:
             return found
     raise UpstreamFailed("GitHub's answer has too many pages")
 
 
-async def _ask(base_url: str, path: str, token: str, kind: type[T]) -> tuple[T, bool]:
+async def _fetch_page(base_url: str, path: str, token: str, kind: type[T]) -> tuple[T, bool]:
     """Return one decoded response, and whether there is a next page."""
     headers = {
         "Accept": "application/vnd.github+json",
@@ -92,27 +92,27 @@ async def _ask(base_url: str, path: str, token: str, kind: type[T]) -> tuple[T, 
         answer = await web.ask("GET", (base_url or BASE_URL) + path, headers=headers)
     except web.WebFailed as error:
         raise UpstreamFailed(f"GitHub does not answer: {error}") from error
-    _check(answer)
+    _check_status(answer)
     try:
         return msgspec.json.decode(answer.body, type=kind), 'rel="next"' in answer.headers.get("link", "")
     except (msgspec.DecodeError, RecursionError):
         raise UpstreamFailed("GitHub answers what it should not") from None
 
 
-def _check(answer: web.WebAnswer) -> None:
+def _check_status(answer: web.WebAnswer) -> None:
     """Raise an error for any status but 200. GitHub also uses 403 for rate limits."""
     if answer.status == 200:
         return
     if answer.status == 401:
         raise PermissionDenied("GitHub does not know this token")
-    if _is_limit(answer):
+    if _is_rate_limited(answer):
         raise Unavailable("GitHub answers no more for now: its rate limit is reached")
     if answer.status == 403:
         raise PermissionDenied("GitHub refuses this token: it needs the scope read:org, and the organization's consent")
     raise UpstreamFailed(f"GitHub answers with status {answer.status}")
 
 
-def _is_limit(answer: web.WebAnswer) -> bool:
+def _is_rate_limited(answer: web.WebAnswer) -> bool:
     """Return whether the response is a rate limit error. Sometimes only the message indicates that."""
     told = answer.headers.get("x-ratelimit-remaining") == "0" or "retry-after" in answer.headers
     return answer.status == 429 or (answer.status == 403 and (told or b"rate limit" in answer.body.lower()))

@@ -19,7 +19,7 @@ NO_ID: Final = (
 )
 
 
-def _describe(config: Config) -> dict[str, Any]:
+def _describe_config(config: Config) -> dict[str, Any]:
     """Return the configuration in API format."""
     named = {name: getattr(config, name) for name in ("organization", "organization_id", "base_url")}
     return named | config.token.describe()
@@ -33,7 +33,7 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
         raise BadRequest("organization is a required parameter" if not named else "organization is no GitHub name")
     base_url = before.base_url
     if request.has("base_url"):
-        base_url = _checked_url(request.fields["base_url"])
+        base_url = _normalize_base_url(request.fields["base_url"])
     is_same = (named.lower(), base_url) == (before.organization.lower(), before.base_url)
     number, warning = request.fields.get("organization_id", before.organization_id if is_same else 0), ""
     if not number:
@@ -50,7 +50,7 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
     return Response(warnings=[warning]) if warning else None
 
 
-def _checked_url(url: str) -> str:
+def _normalize_base_url(url: str) -> str:
     """Return the URL with a trailing slash, as Vault does, or "" for github.com. Raise BadRequest if it is invalid."""
     try:
         return web.base_address(url) + "/" if url else ""
@@ -76,7 +76,7 @@ PATHS = CONFIG.paths(
         "ttl": REPLACED_FIELDS["ttl"],
         "max_ttl": REPLACED_FIELDS["max_ttl"],
     },
-    describe=_describe,
+    describe=_describe_config,
     write=write,
     has_create=True,
     help="Configure the organization.",

@@ -31,20 +31,20 @@ def is_key(name: str) -> bool:
     return _KEY.fullmatch(name) is not None
 
 
-def _checked_key(name: str) -> str:
+def _validate_key(name: str) -> str:
     if not is_key(name):
         raise UnsupportedPath
     return name
 
 
-def _policies(folder: str) -> Records[str]:
+def _declare_policy_map(folder: str) -> Records[str]:
     """Declare a map from names to comma-separated policy lists, which are stored as written."""
-    return Records(folder, str, field="key", key=_checked_key, encode=str.encode, decode=bytes.decode)
+    return Records(folder, str, field="key", key=_validate_key, encode=str.encode, decode=bytes.decode)
 
 
 CONFIG: Final = Records("config", Config)
-TEAMS: Final = _policies("team/")
-USERS: Final = _policies("user/")
+TEAMS: Final = _declare_policy_map("team/")
+USERS: Final = _declare_policy_map("user/")
 
 
 class GitHubEngine(Engine):

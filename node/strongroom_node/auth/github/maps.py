@@ -11,7 +11,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 
-def _paths(name: str, records: Records[str], key: str) -> tuple[Path, ...]:
+def _declare_map_paths(name: str, records: Records[str], key: str) -> tuple[Path, ...]:
     async def read(engine: GitHubEngine, request: Request) -> Response | None:
         value = records.find(engine, request)
         return None if value is None else Response(data={"key": request.fields["key"], "value": value})
@@ -32,6 +32,6 @@ def _paths(name: str, records: Records[str], key: str) -> tuple[Path, ...]:
 
 
 PATHS: Final = (
-    *_paths("teams", TEAMS, "Slug of the team, as its URL has it."),
-    *_paths("users", USERS, "Name of the user."),
+    *_declare_map_paths("teams", TEAMS, "Slug of the team, as its URL has it."),
+    *_declare_map_paths("users", USERS, "Name of the user."),
 )

@@ -30,12 +30,14 @@ class Expected(NamedTuple):
 def check(claims: Claims, expected: Expected, role: Role, now: float) -> None:
     """Raise BadRequest unless the token is currently valid and has the expected issuer, subject and audience."""
     if expected.issuer and claims.get("iss") != expected.issuer:
-        raise _invalid("invalid issuer (iss) claim")
+        raise _build_validation_error("invalid issuer (iss) claim")
     if expected.subject and claims.get("sub") != expected.subject:
-        raise _invalid("invalid subject (sub) claim")
+        raise _build_validation_error("invalid subject (sub) claim")
     audiences = audiences_of(claims)
     if expected.audiences and not set(audiences) & set(expected.audiences):
-        raise _invalid("invalid audience (aud) claim: audience claim does not match any expected audience")
+        raise _build_validation_error(
+            "invalid audience (aud) claim: audience claim does not match any expected audience"
+        )
     if audiences and not expected.audiences:
         raise BadRequest("audience claim found in JWT but no audiences bound to the role")
     _check_times(claims, role, now)
@@ -46,46 +48,46 @@ def audiences_of(claims: Claims) -> list[str]:
     found = claims.get("aud", [])
     listed = [found] if isinstance(found, str) else found
     if not isinstance(listed, list) or not all(isinstance(name, str) for name in listed):
-        raise _invalid("invalid audience (aud) claim")
+        raise _build_validation_error("invalid audience (aud) claim")
     return listed
 
 
 def _check_times(claims: Claims, role: Role, now: float) -> None:
-    issued, begins, ends = (_time(claims, name) for name in ("iat", "nbf", "exp"))
+    issued, begins, ends = (_read_time_claim(claims, name) for name in ("iat", "nbf", "exp"))
     if not (issued or begins or ends):
-        raise _invalid("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
-    ends = ends or max(issued, begins) + _leeway(role.expiration_leeway, LEEWAY_SECONDS)
-    begins = begins or issued or ends - _leeway(role.not_before_leeway, LEEWAY_SECONDS)
-    skew = _leeway(role.clock_skew_leeway, SKEW_SECONDS)
+        raise _build_validation_error("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
+    ends = ends or max(issued, begins) + _resolve_leeway(role.expiration_leeway, LEEWAY_SECONDS)
+    begins = begins or issued or ends - _resolve_leeway(role.not_before_leeway, LEEWAY_SECONDS)
+    skew = _resolve_leeway(role.clock_skew_leeway, SKEW_SECONDS)
     if now + skew < begins:
-        raise _invalid("invalid not before (nbf) claim: token not yet valid")
+        raise _build_validation_error("invalid not before (nbf) claim: token not yet valid")
     if now - skew > ends:
-        raise _invalid("invalid expiration time (exp) claim: token is expired")
+        raise _build_validation_error("invalid expiration time (exp) claim: token is expired")
     if now + skew < issued:
-        raise _invalid("invalid issued at (iat) claim: token issued in the future")
+        raise _build_validation_error("invalid issued at (iat) claim: token issued in the future")
 
 
 def check_age(claims: Claims, role: Role, now: float) -> None:
     """Raise BadRequest if the role sets `max_age` and `auth_time` is older than that, or missing."""
-    proved = _time(claims, "auth_time")
-    if role.max_age and now - proved > role.max_age + _leeway(role.clock_skew_leeway, SKEW_SECONDS):
-        raise _invalid("the user has to log in at the provider again (auth_time)")
+    proved = _read_time_claim(claims, "auth_time")
+    if role.max_age and now - proved > role.max_age + _resolve_leeway(role.clock_skew_leeway, SKEW_SECONDS):
+        raise _build_validation_error("the user has to log in at the provider again (auth_time)")
 
 
-def _time(claims: Claims, name: str) -> float:
+def _read_time_claim(claims: Claims, name: str) -> float:
     """Return a time claim in Unix seconds, or 0 if it is missing. Raise BadRequest if it is not a valid time."""
     found = claims.get(name, 0)
     if isinstance(found, bool) or not isinstance(found, int | float) or not 0 <= found < 1 << 53:
-        raise _invalid(f"invalid {name} claim")
+        raise _build_validation_error(f"invalid {name} claim")
     return float(found)
 
 
-def _leeway(configured: float, default: float) -> float:
+def _resolve_leeway(configured: float, default: float) -> float:
     """Return the effective leeway: 0 selects the default, and a negative value disables the leeway."""
     return max(configured, 0.0) if configured else default
 
 
-def _invalid(reason: str) -> BadRequest:
+def _build_validation_error(reason: str) -> BadRequest:
     return BadRequest(f"error validating token: {reason}")
 
 
@@ -128,7 +130,7 @@ def check_bound(claims: Claims, role: Role) -> None:
         found = find(claims, name)
         if found is None:
             raise BadRequest(f'error validating claims: claim "{name}" is missing')
-        wanted, given = _listed(bound), _listed(found)
+        wanted, given = _wrap_in_list(bound), _wrap_in_list(found)
         if role.bound_claims_type == "glob":
             matches = any(isinstance(value, str) and matches_any(value, wanted) for value in given)
         else:
@@ -139,7 +141,7 @@ def check_bound(claims: Claims, role: Role) -> None:
             )
 
 
-def _listed(value: Any) -> list[Any]:
+def _wrap_in_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
@@ -170,7 +172,7 @@ def login(claims: Claims, name: str, role: Role, provider: str = "") -> Login:
     return Login(
         alias=user,
         alias_metadata=metadata,
-        groups=_groups(claims, role.groups_claim, provider) if role.groups_claim else [],
+        groups=_read_groups(claims, role.groups_claim, provider) if role.groups_claim else [],
         display_name=user,
         metadata=metadata,
         token=role.token,
@@ -182,13 +184,13 @@ _SEPARATORS: Final = {"ibmisam": " ", "secureauth": ","}
 """Providers that return groups as a single string, and the separator that each uses."""
 
 
-def _groups(claims: Claims, name: str, provider: str) -> list[str]:
+def _read_groups(claims: Claims, name: str, provider: str) -> list[str]:
     found = find(claims, name)
     if found is None:
         raise BadRequest(f'failed to fetch groups: "{name}" claim not found in token')
     if isinstance(found, str) and provider in _SEPARATORS:
         found = found.split(_SEPARATORS[provider])
-    listed = _listed(found)
+    listed = _wrap_in_list(found)
     for value in listed:
         if not isinstance(value, str):
             raise BadRequest(f"a value in groups claim could not be parsed as string: {type(value).__name__}")

@@ -49,7 +49,7 @@ class _JWKSPairs(Field):
             raise FieldInvalid(f"expected a list of maps with jwks_url and jwks_ca_pem: {error}") from None
 
 
-def _describe(config: Config) -> dict[str, Any]:
+def _describe_config(config: Config) -> dict[str, Any]:
     """Return the configuration without the client secret and the service account's key."""
     settings = {name: getattr(config, name, []) for name in _FIELDS if name != "oidc_client_secret"}
     provider_config = {key: value for key, value in config.provider_config.items() if key != "gsuite_service_account"}
@@ -164,7 +164,7 @@ _FIELDS: Final[dict[str, Field]] = {
 PATHS = CONFIG.paths(
     "config",
     fields=_FIELDS,
-    describe=_describe,
+    describe=_describe_config,
     write=write,
     answer={"unsupported_critical_cert_extensions": StringList("Always empty.")},
     help="Configure where keys come from.",

@@ -55,7 +55,7 @@ class Issuer:
         """
         token = SignedToken(text)
         algorithms = self.config.jwt_supported_algs or default
-        if (claims := await _signed(token, self._fixed, algorithms)) is not None:
+        if (claims := await _verify_with_keys(token, self._fixed, algorithms)) is not None:
             return claims
         key_sets = sorted(self._key_sets, key=lambda key_set: not token.names_one_of(key_set.cached or ()))
         failure = None
@@ -65,7 +65,7 @@ class Issuer:
             except UpstreamFailed as error:
                 failure = error
                 continue
-            if (claims := await _signed(token, keys, algorithms)) is not None:
+            if (claims := await _verify_with_keys(token, keys, algorithms)) is not None:
                 return claims
         raise failure or BadRequest("error validating token: no known key successfully validated the token signature")
 
@@ -93,7 +93,9 @@ def parse_provider_config(config: Config) -> EntraSettings | GoogleSettings | No
     return None
 
 
-async def _signed(token: SignedToken, keys: Sequence[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:
+async def _verify_with_keys(
+    token: SignedToken, keys: Sequence[Key], algorithms: Sequence[str]
+) -> dict[str, Any] | None:
     """Return a token's claims if one of the keys verifies its signature, else None."""
     for at in range(0, len(keys), _KEYS_PER_TURN):
         found = token.claims(keys[at : at + _KEYS_PER_TURN], algorithms)

@@ -91,7 +91,9 @@ def sign_assertion(settings: GoogleSettings, now: float) -> tuple[str, str]:
             "gsuite_service_account is needed: impersonate_principal and GCE credentials are not supported"
         )
     try:
-        key_file = msgspec.json.decode(source if source.lstrip().startswith("{") else _read(source), type=_KeyFile)
+        key_file = msgspec.json.decode(
+            source if source.lstrip().startswith("{") else _read_key_file(source), type=_KeyFile
+        )
         claims = {"iss": key_file.client_email, "scope": _SCOPES, "aud": key_file.token_uri}
         claims |= {"sub": settings.gsuite_admin_impersonate} if settings.gsuite_admin_impersonate else {}
         times = {"iat": int(now), "exp": int(now) + ASSERTION_TTL_SECONDS}
@@ -102,7 +104,7 @@ def sign_assertion(settings: GoogleSettings, now: float) -> tuple[str, str]:
         raise ValueError("gsuite_service_account is neither a service account's JSON key nor the path of one") from None
 
 
-def _read(path: str) -> bytes:
+def _read_key_file(path: str) -> bytes:
     if not Path(path).is_file():  # a pipe would block the thread
         raise FileNotFoundError
     with Path(path).open("rb") as file:

@@ -50,9 +50,9 @@ async def auth_url(engine: JWTEngine, request: Request) -> Response | None:
     begun = state.begin(config.state_key, name, redirect_uri, str(request.get("client_nonce", "")), engine.system.now())
     asked = {
         "client_id": config.oidc_client_id,
-        "code_challenge": encode_base64url(sha256(_verifier(issuer, begun).encode()).digest()),
+        "code_challenge": encode_base64url(sha256(_derive_pkce_verifier(issuer, begun).encode()).digest()),
         "code_challenge_method": "S256",
-        "nonce": _nonce(issuer, begun),
+        "nonce": _derive_nonce(issuer, begun),
         "redirect_uri": redirect_uri,
         "response_type": " ".join(config.oidc_response_types) or "code",
         "scope": " ".join(dict.fromkeys(("openid", *role.oidc_scopes))),
@@ -69,13 +69,13 @@ async def auth_url(engine: JWTEngine, request: Request) -> Response | None:
 async def callback(engine: JWTEngine, request: Request) -> Response | None:
     """Complete a login from the provider's redirect. Each state can be used only once."""
     issuer = engine.issuer()
-    begun, role = _begun(engine, issuer, request)
+    begun, role = _resume_login(engine, issuer, request)
     given = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
     mine = state.derive(issuer.config.state_key, "client", given)
     if begun.client_nonce and not hmac.compare_digest(begun.client_nonce, mine):
         raise BadRequest("invalid client_nonce")
     async with issuer.exchanges:
-        found, access_token = await _redeem(engine, issuer, begun, role, str(request.get("code", "")))
+        found, access_token = await _redeem_code(engine, issuer, begun, role, str(request.get("code", "")))
     found = await issuer.extend_claims(found, role, access_token, is_callers_token=False)
     engine.require_unchanged(issuer, begun.role, role)
     if role.verbose_oidc_logging:
@@ -101,10 +101,10 @@ async def posted(engine: JWTEngine, request: Request) -> Response | None:
     issuer = engine.issuer()
     if issuer.config.oidc_response_mode != "form_post":
         raise UnsupportedOperation(verbs=["GET"])
-    begun, role = _begun(engine, issuer, request)
+    begun, role = _resume_login(engine, issuer, request)
     token = str(request.get("id_token", ""))
     if token:
-        await _verified(engine, issuer, begun, role, token)
+        await _verify_id_token(engine, issuer, begun, role, token)
         with engine.view.transaction() as tx:
             if tx.get(begun.place) is None:
                 tx.put(begun.place, token.encode())
@@ -112,7 +112,7 @@ async def posted(engine: JWTEngine, request: Request) -> Response | None:
     return Response(raw=Answer(200, b"Go on in the program in which you log in.\n", "text/plain"))
 
 
-def _begun(engine: JWTEngine, issuer: Issuer, request: Request) -> tuple[State, Role]:
+def _resume_login(engine: JWTEngine, issuer: Issuer, request: Request) -> tuple[State, Role]:
     """Return the state and role of the login that a request continues.
 
     Raises BadRequest for an invalid state or role, or PermissionDenied for an address outside the bound CIDRs.
@@ -128,19 +128,21 @@ def _begun(engine: JWTEngine, issuer: Issuer, request: Request) -> tuple[State, 
     return begun, role
 
 
-async def _redeem(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, code: str) -> tuple[Claims, str]:
+async def _redeem_code(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, code: str) -> tuple[Claims, str]:
     """Return the user's claims and access token for a code, or only claims for a posted ID token. Raises BadRequest."""
     if not code:
         early = engine.view.get(begun.place)
         if not early:
             raise BadRequest(f"{FAILED} No code or id_token received.")
-        return await _verified(engine, issuer, begun, role, early.decode()), ""
+        return await _verify_id_token(engine, issuer, begun, role, early.decode()), ""
     metadata = await issuer.metadata.get()
     try:
-        answer = await issuer.provider.exchange(metadata, code, begun.redirect_uri, _verifier(issuer, begun))
+        answer = await issuer.provider.exchange(
+            metadata, code, begun.redirect_uri, _derive_pkce_verifier(issuer, begun)
+        )
     except WebFailed as error:
         raise BadRequest(f"{FAILED} Error exchanging oidc code: {error}") from error
-    found = await _verified(engine, issuer, begun, role, str(answer.get("id_token", "")))
+    found = await _verify_id_token(engine, issuer, begun, role, str(answer.get("id_token", "")))
     access_token = str(answer.get("access_token") or "")
     if not metadata.userinfo_endpoint or not access_token:
         return found, access_token
@@ -152,7 +154,7 @@ async def _redeem(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, c
     return ({**found, **more} if more.get("sub") == found.get("sub") else found), access_token  # section 5.3.2
 
 
-async def _verified(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, token: str) -> dict[str, Any]:
+async def _verify_id_token(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, token: str) -> dict[str, Any]:
     """Return the claims of an ID token issued for this login (section 3.1.3.7). Raise BadRequest if it is invalid."""
     if not token:
         raise BadRequest(f"{UNVERIFIED} No id_token found in response.")
@@ -164,17 +166,17 @@ async def _verified(engine: JWTEngine, issuer: Issuer, begun: State, role: Role,
         raise BadRequest(f"{UNVERIFIED} The audience is none of the role's.")
     if found.get("azp", client) != client:
         raise BadRequest(f"{UNVERIFIED} The token was made for another client.")
-    if not hmac.compare_digest(str(found.pop("nonce", "")).encode(), _nonce(issuer, begun).encode()):
+    if not hmac.compare_digest(str(found.pop("nonce", "")).encode(), _derive_nonce(issuer, begun).encode()):
         raise BadRequest(f"{UNVERIFIED} Invalid ID token nonce.")
     claims.check_age(found, role, now)
     return found
 
 
-def _nonce(issuer: Issuer, begun: State) -> str:
+def _derive_nonce(issuer: Issuer, begun: State) -> str:
     return state.derive(issuer.config.state_key, "nonce", begun.id)
 
 
-def _verifier(issuer: Issuer, begun: State) -> str:
+def _derive_pkce_verifier(issuer: Issuer, begun: State) -> str:
     return state.derive(issuer.config.state_key, "verifier", begun.id)
 
 

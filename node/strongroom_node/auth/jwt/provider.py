@@ -48,7 +48,7 @@ class Provider:
 
     async def metadata(self) -> Metadata:
         """Fetch the discovery document, and check that its issuer is the configured one."""
-        found = await self._json("GET", self._document)
+        found = await self._fetch_json("GET", self._document)
         try:
             metadata = msgspec.convert(found, Metadata)
         except msgspec.ValidationError:
@@ -65,7 +65,7 @@ class Provider:
         """Fetch the provider's current signing keys."""
         url = self._config.jwks_url or (await self.metadata()).jwks_uri
         try:
-            return keys_of_set(await self._json("GET", url))
+            return keys_of_set(await self._fetch_json("GET", url))
         except ValueError:
             raise WebFailed("the answer is no set of keys") from None
 
@@ -84,15 +84,15 @@ class Provider:
             headers["Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
         else:
             form |= {"client_id": config.oidc_client_id, "client_secret": config.oidc_client_secret}
-        found = await self._json("POST", metadata.token_endpoint, headers, urlencode(form).encode())
+        found = await self._fetch_json("POST", metadata.token_endpoint, headers, urlencode(form).encode())
         return found if isinstance(found, dict) else {}
 
     async def user(self, metadata: Metadata, access_token: str) -> dict[str, Any]:
         """Fetch the user's claims from the UserInfo endpoint."""
-        found = await self._json("GET", metadata.userinfo_endpoint, {"Authorization": f"Bearer {access_token}"})
+        found = await self._fetch_json("GET", metadata.userinfo_endpoint, {"Authorization": f"Bearer {access_token}"})
         return found if isinstance(found, dict) else {}
 
-    async def _json(
+    async def _fetch_json(
         self, method: str, url: str, headers: dict[str, str] | None = None, body: bytes | None = None
     ) -> Any:
         return await request_json(
@@ -113,14 +113,14 @@ async def request_json(
     """Send a request with `web.ask`, and convert the JSON of a 200 response to a type. Raises WebFailed."""
     response = await ask(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
     if response.status != _OK:
-        raise WebFailed(f"the provider answered with status {response.status}{_error_code(response.body)}")
+        raise WebFailed(f"the provider answered with status {response.status}{_format_error_code(response.body)}")
     try:
         return msgspec.convert(response.json(), kind)
     except msgspec.ValidationError:
         raise WebFailed("the provider's response has an unexpected shape") from None
 
 
-def _error_code(body: bytes) -> str:
+def _format_error_code(body: bytes) -> str:
     """Return the provider's error code as a message suffix, or "". No other part of its response is echoed."""
     try:
         code = msgspec.json.decode(body, type=dict[str, Any]).get("error")

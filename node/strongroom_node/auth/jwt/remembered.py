@@ -40,19 +40,19 @@ class Remembered(Generic[T]):
         The refresh is skipped if one was attempted within PAUSE_SECONDS. Raises UpstreamFailed if there is no response,
         or only one older than KEPT_SECONDS.
         """
-        known = self._good()
+        known = self._get_usable_response()
         lacks = known is None or not is_enough(known)
         is_old = self._now() - self._known_at >= FRESH_SECONDS
         if lacks or (is_old and not self._asking.locked()):
             async with self._asking:  # waiters reuse the first caller's result
                 if abs(self._now() - self._asked_at) >= PAUSE_SECONDS:
                     await self._renew()
-        known = self._good()
+        known = self._get_usable_response()
         if known is None:
             raise UpstreamFailed(f"the provider cannot be asked: {self._failure}")
         return known
 
-    def _good(self) -> T | None:
+    def _get_usable_response(self) -> T | None:
         """Return the latest response, or None if it is too old to use."""
         return self._known if self._now() - self._known_at < KEPT_SECONDS else None
 

@@ -42,7 +42,7 @@ _NULL_IF_EMPTY: Final = ("allowed_redirect_uris", "bound_audiences", "bound_clai
 _DURATIONS: Final = ("clock_skew_leeway", "expiration_leeway", "max_age", "not_before_leeway")
 
 
-def _describe(role: Role) -> dict[str, Any]:
+def _describe_role(role: Role) -> dict[str, Any]:
     data: dict[str, Any] = {"role_type": role.role_type, **{name: getattr(role, name) for name in _FIELDS}}
     data |= {name: data[name] or None for name in _NULL_IF_EMPTY}
     data |= {name: int(data[name]) for name in _DURATIONS}
@@ -51,11 +51,11 @@ def _describe(role: Role) -> dict[str, Any]:
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. As in Vault, omitting `role_type` resets it to `oidc`."""
-    role = await ROLES.change(engine, request, _changed)
+    role = await ROLES.change(engine, request, _update_role)
     return Response(warnings=[VERBOSE]) if role.verbose_oidc_logging else None
 
 
-def _changed(before: Role | None, request: Request) -> Role:
+def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest for invalid values or combinations."""
     role = before or Role(role_type="", user_claim="")
     role = updated(role, request, role_type=request.get("role_type") or "oidc")
@@ -98,7 +98,7 @@ PATHS = ROLES.paths(
         **TOKEN_FIELDS,
         **REPLACED_FIELDS,
     },
-    describe=_describe,
+    describe=_describe_role,
     write=write,
     has_create=True,
     help="Manage roles.",

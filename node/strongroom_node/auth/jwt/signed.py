@@ -104,10 +104,10 @@ def keys_of_set(document: object) -> tuple[Key, ...]:
     listed = document.get("keys") if isinstance(document, Mapping) else None
     if not isinstance(listed, list) or len(listed) > KEYS_MAX:
         raise ValueError("no set of keys")
-    return tuple(key for entry in listed if (key := _key_of_entry(entry)) is not None)
+    return tuple(key for entry in listed if (key := _import_jwk(entry)) is not None)
 
 
-def _key_of_entry(entry: Any) -> Key | None:
+def _import_jwk(entry: Any) -> Key | None:
     """Import a JWK. Return None for a key that is unsuitable for signatures or of an unknown type, as the RFC asks."""
     try:
         if entry["kty"] == "oct" or (entry["kty"] == "RSA" and len(entry["n"]) < _RSA_MODULUS_CHARACTERS_MIN):

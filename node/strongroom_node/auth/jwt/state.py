@@ -51,7 +51,7 @@ def begin(key: bytes, role: str, redirect_uri: str, client_nonce: str, now: floa
 def write(key: bytes, state: State) -> str:
     """Encode and authenticate a state for the OAuth `state` parameter."""
     packed = msgspec.msgpack.encode(state)
-    return encode_base64url(_mac(key, b"state", packed) + packed)
+    return encode_base64url(_compute_mac(key, b"state", packed) + packed)
 
 
 def read(key: bytes, text: str, now: float) -> State | None:
@@ -63,7 +63,7 @@ def read(key: bytes, text: str, now: float) -> State | None:
     except Base64Invalid:
         return None
     mac, packed = raw[:_MAC_BYTES], raw[_MAC_BYTES:]
-    if not hmac.compare_digest(mac, _mac(key, b"state", packed)):
+    if not hmac.compare_digest(mac, _compute_mac(key, b"state", packed)):
         return None
     state = msgspec.msgpack.decode(packed, type=State)
     return state if now < state.expires else None
@@ -71,10 +71,10 @@ def read(key: bytes, text: str, now: float) -> State | None:
 
 def derive(key: bytes, purpose: str, value: bytes) -> str:
     """Derive a secret from the state key: a login's nonce, its PKCE verifier or its client nonce hash."""
-    return encode_base64url(_mac(key, purpose.encode(), value))
+    return encode_base64url(_compute_mac(key, purpose.encode(), value))
 
 
-def _mac(key: bytes, purpose: bytes, value: bytes) -> bytes:
+def _compute_mac(key: bytes, purpose: bytes, value: bytes) -> bytes:
     return blake2b(purpose + b"\0" + value, key=key, digest_size=_MAC_BYTES).digest()
 
 

@@ -89,7 +89,7 @@ def read_account(token: str, role: Role, config: Config, now: float) -> Account:
         raise PermissionDenied("invalid issuer (iss) claim")
     if role.audience and role.audience not in audiences:
         raise PermissionDenied("invalid audience (aud) claim: audience claim does not match any expected audience")
-    account = _account_of(claims, audiences)
+    account = _extract_account(claims, audiences)
     if not matches_any(account.name, role.names):
         raise PermissionDenied("service account name not authorized")
     if not role.namespace_selector and not matches_any(account.namespace, role.namespaces):
@@ -102,7 +102,7 @@ def read_again(token: str, now: float) -> Account | None:
     claims = _read_claims(token)
     if claims.exp is not None and now + LEEWAY_SECONDS >= claims.exp:
         return None
-    return _account_of(claims, (claims.aud,) if isinstance(claims.aud, str) else claims.aud)
+    return _extract_account(claims, (claims.aud,) if isinstance(claims.aud, str) else claims.aud)
 
 
 def _read_claims(token: str) -> _Claims:
@@ -118,7 +118,7 @@ def _read_claims(token: str) -> _Claims:
     return claims
 
 
-def _account_of(claims: _Claims, audiences: tuple[str, ...]) -> Account:
+def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> Account:
     """Return the account if its names are valid in Kubernetes. They are used in aliases and URLs."""
     account = Account(claims.old_namespace, claims.old_name, claims.old_uid, claims.old_secret, audiences)
     if claims.projected is not None:

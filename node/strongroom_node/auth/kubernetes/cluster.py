@@ -64,8 +64,8 @@ def connect(config: Config, caller: str) -> Cluster:
     """Return an API client. Read unconfigured credentials from the pod each time, because Kubernetes rotates them."""
     bearer, ca_cert = config.reviewer.strip(), config.ca_cert
     if config.is_local_allowed:
-        bearer = bearer or _of_pod("token")
-        ca_cert = ca_cert or _of_pod("ca.crt")
+        bearer = bearer or _read_pod_file("token")
+        ca_cert = ca_cert or _read_pod_file("ca.crt")
     base, tls = base_of(config.host), None
     if base.startswith("https:"):
         try:
@@ -76,7 +76,7 @@ def connect(config: Config, caller: str) -> Cluster:
     return Cluster(base, bearer or caller, source if bearer else _CALLER, tls)
 
 
-def _of_pod(name: str) -> str:
+def _read_pod_file(name: str) -> str:
     try:
         return (POD_FOLDER / name).read_text().strip()
     except OSError:
@@ -112,7 +112,7 @@ async def review(cluster: Cluster, token: str, account: Account, audience: str) 
     }
     path, permission = "/apis/authentication.k8s.io/v1/tokenreviews", "`create` on tokenreviews"
     body = await cluster.call("POST", path, permission, msgspec.json.encode(asked))
-    status = _decoded(body, _Review).status
+    status = _decode_response(body, _Review).status
     expected = _User(f"system:serviceaccount:{account.namespace}:{account.name}", account.uid)
     if not status.authenticated or status.user != expected:
         raise PermissionDenied
@@ -133,13 +133,13 @@ class _Described(msgspec.Struct):
 async def namespace_labels(cluster: Cluster, namespace: str) -> dict[str, str]:
     """Return the labels of a namespace. The caller must have validated its name."""
     body = await cluster.call("GET", f"/api/v1/namespaces/{namespace}", "`get` on namespaces")
-    return _decoded(body, _Described).metadata.labels
+    return _decode_response(body, _Described).metadata.labels
 
 
 async def fetch_alias_metadata(cluster: Cluster, account: Account) -> dict[str, str]:
     """Return the account's annotations that are meant for its alias, without their prefix."""
     path = f"/api/v1/namespaces/{account.namespace}/serviceaccounts/{account.name}"
-    metadata = _decoded(await cluster.call("GET", path, "`get` on serviceaccounts"), _Described).metadata
+    metadata = _decode_response(await cluster.call("GET", path, "`get` on serviceaccounts"), _Described).metadata
     if metadata.uid != account.uid:  # recreated under the same name, while the API still accepts the old token
         raise PermissionDenied
     annotations = metadata.annotations.items()
@@ -158,10 +158,10 @@ async def has_account(cluster: Cluster, namespace: str, name: str, uid: str) -> 
         return False
     if answer.status != 200:
         raise UpstreamFailed(f"the Kubernetes API answers with status {answer.status}")
-    return _decoded(answer.body, _Described).metadata.uid == uid
+    return _decode_response(answer.body, _Described).metadata.uid == uid
 
 
-def _decoded(body: bytes, kind: type[T]) -> T:
+def _decode_response(body: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=kind)
     except (msgspec.DecodeError, RecursionError):

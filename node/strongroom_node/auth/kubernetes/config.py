@@ -13,7 +13,7 @@ PEM_KEYS_MAX: Final = 32
 """A cluster signs with one key, or two during a rotation. Every login may try all configured keys."""
 
 
-def _describe(config: Config) -> dict[str, Any]:
+def _describe_config(config: Config) -> dict[str, Any]:
     """Return the configuration without the token reviewer JWT."""
     return {
         "kubernetes_host": config.host,
@@ -27,7 +27,7 @@ def _describe(config: Config) -> dict[str, Any]:
     }
 
 
-def _wanted(_before: Config | None, request: Request) -> Config:
+def _build_config(_before: Config | None, request: Request) -> Config:
     """Build a complete new configuration, or raise BadRequest. As in Vault, omitted fields revert to defaults."""
     host, pem_keys = request.get("kubernetes_host", ""), request.get("pem_keys", [])
     if not host:
@@ -78,8 +78,8 @@ PATHS = CONFIG.paths(
             "Copy a service account's vault.hashicorp.com/alias-metadata-* annotations to its alias."
         ),
     },
-    describe=_describe,
-    decide=_wanted,
+    describe=_describe_config,
+    decide=_build_config,
     setting=False,  # as in Vault, a write that omits the write-only reviewer token removes it
     help="Configure how to reach the cluster's API.",
 )

@@ -33,7 +33,7 @@ _log = structlog.get_logger("kubernetes")
 
 async def login(engine: KubernetesEngine, request: Request) -> Response | None:
     """Validate the token locally, then with a TokenReview, so that the cheap checks reject first."""
-    name, token = _needed(request, "role"), _needed(request, "jwt").strip()
+    name, token = _require_field(request, "role"), _require_field(request, "jwt").strip()
     role = engine.role(name)
     if role is None:
         raise BadRequest(f'invalid role name "{name[:64]}"')
@@ -45,11 +45,11 @@ async def login(engine: KubernetesEngine, request: Request) -> Response | None:
     account = read_account(token, role, config, engine.system.now())
     cluster = connect(config, token)
     await review(cluster, token, account, role.audience)
-    if not await _is_selected(cluster, account, role):
+    if not await _is_namespace_allowed(cluster, account, role):
         raise PermissionDenied("namespace not authorized")
     annotations = await fetch_alias_metadata(cluster, account) if config.uses_annotations else {}
     require_unchanged((role, config), (engine.role(name), engine.config()))
-    return Response(login=_login(name, role, account, token, annotations))
+    return Response(login=_build_login(name, role, account, token, annotations))
 
 
 def role_of_login(_engine: KubernetesEngine, request: Request) -> str:
@@ -57,21 +57,21 @@ def role_of_login(_engine: KubernetesEngine, request: Request) -> str:
     return str(request.get("role", "")).lower()
 
 
-def _needed(request: Request, name: str) -> str:
+def _require_field(request: Request, name: str) -> str:
     value = str(request.get(name, ""))
     if not value:
         raise BadRequest(f"missing {name}")
     return value
 
 
-async def _is_selected(cluster: Cluster, account: Account, role: Role) -> bool:
+async def _is_namespace_allowed(cluster: Cluster, account: Account, role: Role) -> bool:
     """Return whether the role allows the account's namespace, by name or by label selector."""
     if matches_any(account.namespace, role.namespaces):
         return True
     return parse_selector(role.namespace_selector).fits(await namespace_labels(cluster, account.namespace))
 
 
-def _login(role_name: str, role: Role, account: Account, token: str, annotations: dict[str, str]) -> Login:
+def _build_login(role_name: str, role: Role, account: Account, token: str, annotations: dict[str, str]) -> Login:
     metadata = {
         "service_account_uid": account.uid,
         "service_account_name": account.name,

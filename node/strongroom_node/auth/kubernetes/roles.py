@@ -20,7 +20,7 @@ _FIELDS: Final = {
 }
 
 
-def _describe(role: Role) -> dict[str, Any]:
+def _describe_role(role: Role) -> dict[str, Any]:
     """Return a role's bindings and token parameters in API format."""
     data = {name: getattr(role, attribute) for name, attribute in _FIELDS.items()}
     if not role.audience:
@@ -28,7 +28,7 @@ def _describe(role: Role) -> dict[str, Any]:
     return data | role.token.describe()
 
 
-def _changed(before: Role | None, request: Request) -> Role:
+def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     role = before or Role()
     changes: dict[str, Any] = {}
@@ -72,8 +72,8 @@ PATHS = ROLES.paths(
         **TOKEN_FIELDS,
         **REPLACED_FIELDS,
     },
-    describe=_describe,
-    decide=_changed,
+    describe=_describe_role,
+    decide=_update_role,
     has_create=True,
     help="Manage roles, which say what service accounts get.",
     list_help="List roles.",

@@ -22,7 +22,7 @@ _OWN_FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _describe(config: Config) -> dict[str, Any]:
+def _describe_config(config: Config) -> dict[str, Any]:
     """Return the configuration without passwords and private keys."""
     own = {name: getattr(config, name) for name in _OWN_FIELDS}
     return {**config.settings.describe(), **own, **NO_SCHEDULED_ROTATION, **config.token.describe()}
@@ -58,7 +58,7 @@ async def write(engine: LDAPEngine, request: Request) -> Response | None:
 PATHS = CONFIG.paths(
     "config",
     fields={**FIELDS, **_OWN_FIELDS, **SCHEDULED_ROTATION_FIELDS, **TOKEN_FIELDS},
-    describe=_describe,
+    describe=_describe_config,
     write=write,
     answer=SCHEDULED_ROTATION_FIELDS,
     help="Configure the directory and what its people get.",

@@ -27,8 +27,8 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
     usernames = (username, *person.spellings)
-    groups = [*person.groups, *_own_groups(engine, usernames)]
-    mapped = _mapped(engine, usernames, groups)
+    groups = [*person.groups, *_list_local_groups(engine, usernames)]
+    mapped = _find_mappings(engine, usernames, groups)
     upn_suffix = f"@{config.settings.upndomain}" if config.settings.upndomain else ""
     suffix = "" if config.settings.username_as_alias else upn_suffix
     equivalents = tuple(spelling + suffix for spelling in person.spellings)
@@ -41,7 +41,7 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
         display_name=username,
         metadata={"username": username},
         internal={_PASSWORD: password},  # a renewal binds again
-        token=config.token.adding(_policies(mapped)),
+        token=config.token.adding(_collect_policies(mapped)),
         records=(CONFIG.folder, *mapped),
     )
     response = Response(data={}, login=login)
@@ -62,13 +62,13 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
         raise BadRequest("failed to renew entry: the token does not come from a login here")
     person = await _authenticate(engine, username, password)
     usernames = (username, *person.spellings)
-    groups = [*person.groups, *_own_groups(engine, usernames)]
-    params = engine.config().token.adding(_policies(_mapped(engine, usernames, groups)))
+    groups = [*person.groups, *_list_local_groups(engine, usernames)]
+    params = engine.config().token.adding(_collect_policies(_find_mappings(engine, usernames, groups)))
     require_same_policies(token, params)
     return Response(login=Renewal(groups=list(dict.fromkeys(groups)), token=params))
 
 
-def _mapped(engine: LDAPEngine, usernames: Sequence[str], groups: list[str]) -> dict[str, Mapping]:
+def _find_mappings(engine: LDAPEngine, usernames: Sequence[str], groups: list[str]) -> dict[str, Mapping]:
     """Return the local mappings of a user and their groups, by storage key."""
     names = [*((USERS, name) for name in usernames), *((GROUPS, name) for name in groups)]
     return {
@@ -78,7 +78,7 @@ def _mapped(engine: LDAPEngine, usernames: Sequence[str], groups: list[str]) -> 
     }
 
 
-def _policies(mapped: dict[str, Mapping]) -> list[str]:
+def _collect_policies(mapped: dict[str, Mapping]) -> list[str]:
     return sorted({policy for mapping in mapped.values() for policy in mapping.policies})
 
 
@@ -104,8 +104,8 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Per
     return person
 
 
-def _own_groups(engine: LDAPEngine, usernames: Sequence[str]) -> list[str]:
-    return [name for mapping in _mapped(engine, usernames, []).values() for name in mapping.groups]
+def _list_local_groups(engine: LDAPEngine, usernames: Sequence[str]) -> list[str]:
+    return [name for mapping in _find_mappings(engine, usernames, []).values() for name in mapping.groups]
 
 
 PATHS = (

@@ -57,12 +57,12 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     Raises BadRequest if the directory rejects the configured settings, or DirectoryFailed.
     """
     settings = config.settings
-    is_searched = settings.discoverdn or _has_account(settings)
+    is_searched = settings.discoverdn or _has_bind_account(settings)
     found = None
     if is_searched:
         await become_searcher(connection, config)
-        found = await _find(connection, settings, username)
-    dn = _login_name(settings, username) if found is None else found.dn
+        found = await _find_user(connection, settings, username)
+    dn = _build_bind_name(settings, username) if found is None else found.dn
     try:
         await connection.bind(dn, password)
     except DirectoryRefused as error:
@@ -73,21 +73,21 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     may_be_hidden = bool(settings.upndomain) and settings.userfilter == USER_FILTER
     if is_searched and found is None and not may_be_hidden:
         return None  # the bind only served to equalize timing
-    if _has_account(settings):
+    if _has_bind_account(settings):
         await become_searcher(connection, config)
     elif found is None and settings.username_as_alias and not settings.upndomain:
         found = Entry(dn, {})  # needs no search permission
-    found = found or await _find(connection, settings, username)
+    found = found or await _find_user(connection, settings, username)
     if found is None and may_be_hidden:
         found = Entry(dn, {})  # the bind by user principal name succeeded, and the group search uses that name
     if found is None or _is_spelled_otherwise(username, found.texts(settings.userattr)):
         return None
-    name, former_names = await _names(connection, settings, found, username)
+    name, former_names = await _resolve_alias_names(connection, settings, found, username)
     is_spelling_known = bool(found.texts(settings.userattr)) or settings.case_sensitive_names
     spellings = () if is_spelling_known else await _list_folded_spellings(connection, settings, username)
     if settings.anonymous_group_search:
         await connection.bind_anonymously()
-    return Person(name, await _groups(connection, settings, found.dn, username), former_names, spellings)
+    return Person(name, await _list_groups(connection, settings, found.dn, username), former_names, spellings)
 
 
 async def _list_folded_spellings(connection: Connection, settings: Settings, username: str) -> tuple[str, ...]:
@@ -96,8 +96,8 @@ async def _list_folded_spellings(connection: Connection, settings: Settings, use
     Active Directory treats `weiß` and `weiss` as one user. In OpenLDAP they are two, who must not share policies.
     """
     spellings = list_equivalent_spellings(username)
-    other = await _find(connection, settings, spellings[1]) if len(spellings) > 1 else None
-    own = None if other is None else await _find(connection, settings, username)
+    other = await _find_user(connection, settings, spellings[1]) if len(spellings) > 1 else None
+    own = None if other is None else await _find_user(connection, settings, username)
     return spellings if other is not None and own is not None and own.dn == other.dn else ()
 
 
@@ -112,11 +112,11 @@ def _is_spelled_otherwise(username: str, names: list[str]) -> bool:
     return bool(same) and all(name.lower() != username.lower() for name in same)
 
 
-def _has_account(settings: Settings) -> bool:
+def _has_bind_account(settings: Settings) -> bool:
     return bool(settings.binddn and settings.bindpass)
 
 
-def _login_name(settings: Settings, username: str) -> str:
+def _build_bind_name(settings: Settings, username: str) -> str:
     """Return the DN or user principal name to bind as without a search."""
     if settings.upndomain:
         return f"{username}@{settings.upndomain}"
@@ -129,7 +129,7 @@ async def become_searcher(connection: Connection, config: Config) -> str:
     During a rotation, either the old or the new password may be valid. Raises BadRequest if neither is.
     """
     settings = config.settings
-    if not _has_account(settings):
+    if not _has_bind_account(settings):
         await connection.bind_anonymously()
         return ""
     refusal = None
@@ -144,29 +144,29 @@ async def become_searcher(connection: Connection, config: Config) -> str:
     raise BadRequest(BIND_FAILED)
 
 
-async def _find(connection: Connection, settings: Settings, username: str) -> Entry | None:
+async def _find_user(connection: Connection, settings: Settings, username: str) -> Entry | None:
     """Return the single entry for a username. Return None if there are none or several, or the search is denied.
 
     Every Active Directory user may log in as `sAMAccountName@domain`, even without a matching userPrincipalName
     (Microsoft, "User Name Formats").
     """
     if not settings.upndomain:
-        return await _only(connection, settings, settings.userattr, username)
-    upn = _login_name(settings, username)
-    explicit = await _only(connection, settings, "userPrincipalName", upn)
-    if explicit is not None or await _search(connection, settings, f"(userPrincipalName={filters.escape(upn)})"):
+        return await _find_unique_entry(connection, settings, settings.userattr, username)
+    upn = _build_bind_name(settings, username)
+    explicit = await _find_unique_entry(connection, settings, "userPrincipalName", upn)
+    if explicit is not None or await _search_users(connection, settings, f"(userPrincipalName={filters.escape(upn)})"):
         return explicit  # None if the name belongs to a user whom the filter excludes
-    return await _only(connection, settings, "sAMAccountName", username)
+    return await _find_unique_entry(connection, settings, "sAMAccountName", username)
 
 
-async def _only(connection: Connection, settings: Settings, attribute: str, value: str) -> Entry | None:
+async def _find_unique_entry(connection: Connection, settings: Settings, attribute: str, value: str) -> Entry | None:
     """Return the entry that `userfilter` matches for an attribute value, or None unless there is exactly one."""
     values = {"UserAttr": attribute, "Username": value}
-    found = await _search(connection, settings, filters.fill(settings.userfilter, values))
+    found = await _search_users(connection, settings, filters.fill(settings.userfilter, values))
     return found[0] if len(found) == 1 else None
 
 
-async def _search(connection: Connection, settings: Settings, wanted: str) -> list[Entry]:
+async def _search_users(connection: Connection, settings: Settings, wanted: str) -> list[Entry]:
     """Search for users, returning at most two entries."""
     asked = Search(
         base=settings.userdn,
@@ -184,7 +184,7 @@ async def _search(connection: Connection, settings: Settings, wanted: str) -> li
         return []
 
 
-async def _names(
+async def _resolve_alias_names(
     connection: Connection, settings: Settings, found: Entry, username: str
 ) -> tuple[str, tuple[str, ...]]:
     """Return the user's unique alias name and possible former alias names. Raise BadRequest if it is ambiguous.
@@ -193,11 +193,11 @@ async def _names(
     among siblings, and the distinguished name is used instead.
     """
     names = found.texts(settings.userattr)
-    kept = _as_kept(settings, names, username)
+    kept = _restore_accents(settings, names, username)
     if settings.username_as_alias:
         return lower_case(kept), (*former_spellings(kept), *former_spellings(username))
     if settings.upndomain:
-        name, before = (_login_name(settings, each) for each in (lower_case(kept), username.lower()))
+        name, before = (_build_bind_name(settings, each) for each in (lower_case(kept), username.lower()))
         return name, (*names, before) if before != name else tuple(names)
     if len(names) != 1:
         raise BadRequest(f'the user has {len(names)} values of "{settings.userattr}"; username_as_alias does without')
@@ -205,17 +205,19 @@ async def _names(
         return names[0], ()
     # Users may be able to edit some of their attributes, so a value that looks like a DN could be another user's.
     is_dn = _RDN.match(names[0]) is not None
-    sees_others = settings.discoverdn or _has_account(settings)  # users who search as themselves may see no one else
+    sees_others = settings.discoverdn or _has_bind_account(
+        settings
+    )  # users who search as themselves may see no one else
     same = (
         []
         if is_dn or not sees_others
-        else await _search(connection, settings, f"({settings.userattr}={filters.escape(names[0])})")
+        else await _search_users(connection, settings, f"({settings.userattr}={filters.escape(names[0])})")
     )
     is_only_one = len(same) == 1  # no result is inconclusive: there may be hidden duplicates
     return (names[0], (found.dn,)) if is_only_one else (found.dn, (names[0],))
 
 
-def _as_kept(settings: Settings, names: list[str], username: str) -> str:
+def _restore_accents(settings: Settings, names: list[str], username: str) -> str:
     """Return the typed name with the accents that it has in the directory, so that both map to one entity.
 
     Only the attribute by which the user was found is considered, because a user named José may log in as `jose`.
@@ -228,11 +230,11 @@ def _as_kept(settings: Settings, names: list[str], username: str) -> str:
     return username if not same or username.lower() in map(str.lower, same) else same[0]
 
 
-async def _groups(connection: Connection, settings: Settings, dn: str, username: str) -> list[str]:
+async def _list_groups(connection: Connection, settings: Settings, dn: str, username: str) -> list[str]:
     """Return the deduplicated names of a user's groups. Raise BadRequest if the directory rejects the search."""
     try:
         if settings.use_token_groups and "=" in dn:  # a user principal name cannot be a search base
-            found = await _token_groups(connection, settings, dn)
+            found = await _fetch_token_groups(connection, settings, dn)
         elif settings.groupdn:
             found = await connection.search(
                 Search(
@@ -247,11 +249,11 @@ async def _groups(connection: Connection, settings: Settings, dn: str, username:
             found = []
     except (DirectoryRefused, filters.FilterInvalid) as error:
         raise BadRequest(f"ldap operation failed: search for groups: {error}") from None
-    names = [name for entry in found for name in _names_of(entry, settings, dn)]
+    names = [name for entry in found for name in _extract_group_names(entry, settings, dn)]
     return list(dict.fromkeys(names))
 
 
-async def _token_groups(connection: Connection, settings: Settings, dn: str) -> list[Entry]:
+async def _fetch_token_groups(connection: Connection, settings: Settings, dn: str) -> list[Entry]:
     """Return a user's groups from Active Directory's `tokenGroups`, which includes nested groups."""
     person = await connection.search(Search(dn, _ANYTHING, ["tokenGroups"], Scope.BASE))
     sids = [sid for entry in person for sid in entry.attributes.get("tokengroups", [])]
@@ -264,7 +266,7 @@ async def _token_groups(connection: Connection, settings: Settings, dn: str) -> 
     return found
 
 
-def _names_of(entry: Entry, settings: Settings, person: str) -> list[str]:
+def _extract_group_names(entry: Entry, settings: Settings, person: str) -> list[str]:
     """Return a group's names: its `groupattr` values, or their CNs if they are DNs as in memberOf, else its own CN.
 
     The last fallback is skipped if `groupfilter` matched the user's own entry, because it would yield the user's name.

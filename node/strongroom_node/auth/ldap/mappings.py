@@ -13,14 +13,14 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import sanitize_policies
 
 
-def _changed(before: Mapping | None, request: Request) -> Mapping:
+def _update_mapping(before: Mapping | None, request: Request) -> Mapping:
     """Return the mapping updated with the request's policies and groups."""
     mapping = updated(before or Mapping(), request)
     groups = tuple(sorted(set(mapping.groups)))
     return Mapping(policies=sanitize_policies(mapping.policies), groups=groups)
 
 
-async def _spelled(handle: Handler, engine: LDAPEngine, request: Request) -> Response | None:
+async def _handle_with_normalized_names(handle: Handler, engine: LDAPEngine, request: Request) -> Response | None:
     """Normalize the case of the request's names before calling the handler, so that each name has one record."""
     request.fields["name"] = engine.spelled(request.fields["name"])
     if "groups" in request.fields:
@@ -28,7 +28,9 @@ async def _spelled(handle: Handler, engine: LDAPEngine, request: Request) -> Res
     return await handle(engine, request)
 
 
-def _paths(url: str, records: Records[Mapping], what: str, fields: dict[str, Field]) -> tuple[Path, ...]:
+def _declare_mapping_paths(
+    url: str, records: Records[Mapping], what: str, fields: dict[str, Field]
+) -> tuple[Path, ...]:
     """Declare the paths for either users or groups."""
 
     async def read(engine: LDAPEngine, request: Request) -> Response | None:
@@ -42,17 +44,21 @@ def _paths(url: str, records: Records[Mapping], what: str, fields: dict[str, Fie
         f"{url}/{{name+}}",
         fields={"name": WrittenName(f"Name of the {what}, as the directory has it."), **fields},
         read=read,
-        decide=_changed,
+        decide=_update_mapping,
         help=f"What a {what} gets here.",
         list_help=f"List the {what}s that get something here.",
     )
-    spelled: dict[str, Any] = {verb.value: partial(_spelled, handler) for verb, handler in one.handlers.items()}
+    spelled: dict[str, Any] = {
+        verb.value: partial(_handle_with_normalized_names, handler) for verb, handler in one.handlers.items()
+    }
     return listed, replace(one, **spelled)
 
 
 _POLICIES: Final[dict[str, Field]] = {"policies": StringList("Policies that come with a login.")}
 
 PATHS = (
-    *_paths("users", USERS, "user", {**_POLICIES, "groups": StringList("Groups beside those of the directory.")}),
-    *_paths("groups", GROUPS, "group", _POLICIES),
+    *_declare_mapping_paths(
+        "users", USERS, "user", {**_POLICIES, "groups": StringList("Groups beside those of the directory.")}
+    ),
+    *_declare_mapping_paths("groups", GROUPS, "group", _POLICIES),
 )

@@ -29,14 +29,14 @@ async def rotate(engine: LDAPEngine, _request: Request) -> Response | None:
     config = engine.config()
     directory = Directory(msgspec.structs.replace(config.settings, url=config.rotation_url or config.settings.url))
     try:
-        await _rotate(engine, config, directory)
+        await _rotate_password(engine, config, directory)
     finally:
         directory.close()
         engine.is_rotating = False
     return None
 
 
-async def _rotate(engine: LDAPEngine, config: Config, directory: Directory) -> None:
+async def _rotate_password(engine: LDAPEngine, config: Config, directory: Directory) -> None:
     account = config.settings.binddn
     if not account or not config.settings.bindpass:
         raise BadRequest("auth is not using authenticated search, no root to rotate")
@@ -54,19 +54,19 @@ async def _rotate(engine: LDAPEngine, config: Config, directory: Directory) -> N
 
     try:
         present = await directory.run(lambda connection: become_searcher(connection, config))
-        await _store(engine, config.settings.bindpass, present, made)
+        await _store_passwords(engine, config.settings.bindpass, present, made)
         try:
             await directory.run(change, is_change=True)
         except DirectoryRefused:
-            await _store(engine, present, present, "")
+            await _store_passwords(engine, present, present, "")
             raise
         await directory.run(lambda connection: connection.bind(account, made))
     except DirectoryFailed as error:
         raise BadRequest(f"the password was not changed, or both are kept: {error}") from None
-    await _store(engine, present, made, "")
+    await _store_passwords(engine, present, made, "")
 
 
-async def _store(engine: LDAPEngine, before: str, bindpass: str, next_bindpass: str) -> None:
+async def _store_passwords(engine: LDAPEngine, before: str, bindpass: str, next_bindpass: str) -> None:
     """Store the current and next password. Raise BadRequest if `bindpass` was reconfigured in the meantime."""
     with engine.view.transaction() as tx:
         config = CONFIG.get(tx) or Config()

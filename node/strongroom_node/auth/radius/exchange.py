@@ -33,15 +33,15 @@ class _Answers(asyncio.DatagramProtocol):
     """A protocol that waits for one authentic response. `refusal` records why others were rejected."""
 
     def __init__(self, question: AuthPacket) -> None:
-        self._question = question
+        self._build_access_request = question
         self.refusal = ""
         self.is_accepted: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     def datagram_received(self, data: bytes, _address: object) -> None:
         try:
-            answer = self._question.CreateReply(packet=data)
-            is_signed = self._question.VerifyReply(answer, data, enforce_ma=True)
-            if not is_signed and self._question.VerifyReply(answer, data):
+            answer = self._build_access_request.CreateReply(packet=data)
+            is_signed = self._build_access_request.VerifyReply(answer, data, enforce_ma=True)
+            if not is_signed and self._build_access_request.VerifyReply(answer, data):
                 self.refusal = "its answer has no Message-Authenticator (CVE-2024-3596)"
         except (PacketError, ValueError):
             return
@@ -60,7 +60,7 @@ async def is_right(config: Config, username: str, password: str) -> bool:
     name, secret = username.encode("utf-8", "replace"), password.encode("utf-8", "replace")
     if len(name) > NAME_BYTES_MAX or len(secret) > PASSWORD_BYTES_MAX:
         return False
-    question = _question(config, name, secret)
+    question = _build_access_request(config, name, secret)
     answers = _Answers(question)
     async with asyncio.timeout(config.dial_timeout or None):
         transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
@@ -80,7 +80,7 @@ async def is_right(config: Config, username: str, password: str) -> bool:
         transport.close()
 
 
-def _question(config: Config, username: bytes, password: bytes) -> AuthPacket:
+def _build_access_request(config: Config, username: bytes, password: bytes) -> AuthPacket:
     made = AuthPacket(secret=config.secret.encode())
     made.add_message_authenticator()
     made[_USER_NAME] = [username]

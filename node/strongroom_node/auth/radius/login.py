@@ -28,10 +28,10 @@ async def login(engine: RADIUSEngine, request: Request) -> Response | None:
     for name, value in (("username", username), ("password", password)):
         if not value:
             raise BadRequest(f"{name} cannot be empty")
-    config = await _check(engine, username, password)
+    config = await _verify_password(engine, username, password)
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
-    policies = _policies(engine, config, username)
+    policies = _resolve_policies(engine, config, username)
     keys = USERS.keys(engine, engine.view, user_key(username))
     return Response(
         login=Login(
@@ -53,18 +53,18 @@ async def renew(engine: RADIUSEngine, request: Request) -> Response | None:
     password = str(request.secret_data.get(_PASSWORD, ""))
     if token is None or not username or not password:
         raise BadRequest("failed to renew entry: the token does not come from a login here")
-    config = await _check(engine, username, password)
-    params = config.token.adding(_policies(engine, config, username))
+    config = await _verify_password(engine, username, password)
+    params = config.token.adding(_resolve_policies(engine, config, username))
     require_same_policies(token, params)
     return Response(login=Renewal(token=params))
 
 
-async def _check(engine: RADIUSEngine, username: str, password: str) -> Config:
+async def _verify_password(engine: RADIUSEngine, username: str, password: str) -> Config:
     """Verify the password and return the current configuration.
 
     Raises CredentialsInvalid, BadRequest if the server does not respond, or Unavailable if too many logins are waiting.
     """
-    config = _configured(engine)
+    config = _require_config(engine)
     if engine.waiting >= WAITING_MAX:
         raise Unavailable("too many logins are waiting for the server; try again later")
     engine.waiting += 1
@@ -76,17 +76,17 @@ async def _check(engine: RADIUSEngine, username: str, password: str) -> Config:
         raise BadRequest("the authentication server did not answer") from None
     finally:
         engine.waiting -= 1
-    return _configured(engine)  # reread, because it may have changed during the request
+    return _require_config(engine)  # reread, because it may have changed during the request
 
 
-def _configured(engine: RADIUSEngine) -> Config:
+def _require_config(engine: RADIUSEngine) -> Config:
     config = engine.config()
     if config is None:
         raise BadRequest("radius backend not configured")
     return config
 
 
-def _policies(engine: RADIUSEngine, config: Config, username: str) -> tuple[str, ...]:
+def _resolve_policies(engine: RADIUSEngine, config: Config, username: str) -> tuple[str, ...]:
     registered = engine.policies_of(username)
     return config.unregistered_user_policies if registered is None else registered
 

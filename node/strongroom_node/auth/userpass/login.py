@@ -24,7 +24,7 @@ async def login(engine: UserpassEngine, request: Request) -> Response | None:
         raise BadRequest("missing password")
     user = await _known(engine, name, password)
     if not is_usual(user.password_hash):
-        await _hash_anew(engine, name, user, password)
+        await _rehash_password(engine, name, user, password)
         user = await _known(engine, name, password)  # the user may have changed during rehashing
     if not user.token.allows_address(request.remote_address):
         raise PermissionDenied
@@ -50,7 +50,7 @@ async def _known(engine: UserpassEngine, name: str, password: str) -> User:
     return user
 
 
-async def _hash_anew(engine: UserpassEngine, name: str, user: User, password: str) -> None:
+async def _rehash_password(engine: UserpassEngine, name: str, user: User, password: str) -> None:
     """Rehash an imported password at the default cost, so that failed login timing does not reveal the user."""
     usual = await engine.system.run_blocking(hash_password, password)
     with engine.view.transaction() as tx:

@@ -38,7 +38,7 @@ def check_hash(text: str) -> bytes:
     return text.encode()
 
 
-def _cost(known: bytes) -> int:
+def _parse_cost(known: bytes) -> int:
     return int(known[4:6])
 
 
@@ -49,7 +49,7 @@ def hash_password(password: str) -> bytes:
 
 def is_usual(known: bytes) -> bool:
     """Return whether a hash has the default cost. An imported hash may not, which changes its login timing."""
-    return _cost(known) == COST
+    return _parse_cost(known) == COST
 
 
 def is_right(password: str, known: bytes | None) -> bool:
@@ -60,6 +60,6 @@ def is_right(password: str, known: bytes | None) -> bool:
     """
     given = password.encode("utf-8", "surrogatepass")
     matches = bcrypt.checkpw(given[:PASSWORD_BYTES_MAX], known or NOBODY)
-    for cost in range(_cost(known or NOBODY), COST):
+    for cost in range(_parse_cost(known or NOBODY), COST):
         bcrypt.checkpw(given[:PASSWORD_BYTES_MAX], b"$2b$%02d$" % cost + b"." * 53)
     return matches and known is not None and len(given) <= PASSWORD_BYTES_MAX

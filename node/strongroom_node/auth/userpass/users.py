@@ -18,13 +18,13 @@ _PASSWORD_MISSING: Final = "must provide either password or password_hash"
 
 async def write(engine: UserpassEngine, request: Request) -> Response | None:
     """Create a user, or update the provided fields."""
-    new_hash = await _new_hash(engine, request)
+    new_hash = await _resolve_password_hash(engine, request)
 
     def changed(user: User | None, request: Request) -> User:
         if user is None and new_hash is None:
             raise BadRequest(_PASSWORD_MISSING)
         user = user or User(password_hash=b"")
-        return _with_params(msgspec.structs.replace(user, password_hash=new_hash or user.password_hash), request)
+        return _apply_token_params(msgspec.structs.replace(user, password_hash=new_hash or user.password_hash), request)
 
     await USERS.change(engine, request, changed)
     return None
@@ -32,20 +32,22 @@ async def write(engine: UserpassEngine, request: Request) -> Response | None:
 
 async def write_password(engine: UserpassEngine, request: Request) -> Response | None:
     """Set a user's password."""
-    new_hash = await _new_hash(engine, request)
+    new_hash = await _resolve_password_hash(engine, request)
     if new_hash is None:
         raise BadRequest(_PASSWORD_MISSING)
-    await USERS.change(engine, request, lambda user, _: msgspec.structs.replace(_present(user), password_hash=new_hash))
+    await USERS.change(
+        engine, request, lambda user, _: msgspec.structs.replace(_require_user(user), password_hash=new_hash)
+    )
     return None
 
 
 async def write_policies(engine: UserpassEngine, request: Request) -> Response | None:
     """Set a user's policies."""
-    await USERS.change(engine, request, lambda user, request: _with_params(_present(user), request))
+    await USERS.change(engine, request, lambda user, request: _apply_token_params(_require_user(user), request))
     return None
 
 
-async def _new_hash(engine: UserpassEngine, request: Request) -> bytes | None:
+async def _resolve_password_hash(engine: UserpassEngine, request: Request) -> bytes | None:
     """Return the hash of the request's new password, or None if it sets none. Raise BadRequest if it is invalid."""
     password, ready = str(request.get("password", "")), str(request.get("password_hash", ""))
     if password and ready:
@@ -61,13 +63,13 @@ async def _new_hash(engine: UserpassEngine, request: Request) -> bytes | None:
     return None
 
 
-def _present(user: User | None) -> User:
+def _require_user(user: User | None) -> User:
     if user is None:
         raise BadRequest("username does not exist")
     return user
 
 
-def _with_params(user: User, request: Request) -> User:
+def _apply_token_params(user: User, request: Request) -> User:
     return msgspec.structs.replace(user, token=parse_token_params(request, user.token))
 
 
