@@ -34,8 +34,8 @@ class Metadata(msgspec.Struct, frozen=True, kw_only=True):
 class Provider:
     """A client for the provider of one configuration. Every method may raise WebFailed.
 
-    URLs from the discovery document are subject to the SSRF check of `sdk.web`: they may not point to a more internal
-    network than the document's own.
+    URLs from the discovery document pass the SSRF check of `sdk.web`: they must have the document's origin, or be
+    public `https` URLs.
     """
 
     def __init__(self, config: Config) -> None:

@@ -108,7 +108,7 @@ def keys_of_set(document: object) -> tuple[Key, ...]:
 
 
 def _import_jwk(entry: Any) -> Key | None:
-    """Import a JWK. Return None for a key that is unsuitable for signatures or of an unknown type, as the RFC asks."""
+    """Import a JWK. Return None for a key that is unsuitable for signatures or of an unknown type (RFC 7517)."""
     try:
         if entry["kty"] == "oct" or (entry["kty"] == "RSA" and len(entry["n"]) < _RSA_MODULUS_CHARACTERS_MIN):
             return None
