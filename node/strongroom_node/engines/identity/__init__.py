@@ -1,4 +1,4 @@
-"""The API below `identity/`: entities, aliases, groups, OpenID Connect, MFA. The package `identity` has the records."""
+"""The `identity/` API: entities, aliases, groups, OIDC and MFA. The records are in the `identity` package."""
 
 from collections.abc import Callable, Collection
 
@@ -14,9 +14,9 @@ from strongroom_node.sdk.mount import Mount
 def identity_type(
     store: IdentityStore, mount_of: Callable[[str], Mount | None], auth_types: Callable[[], Collection[str]]
 ) -> EngineType:
-    """The declaration of `identity/` over a node's store.
+    """Declare the `identity/` engine on top of a node's identity store.
 
-    `mount_of` finds a mount by its accessor, `auth_types` names the auth methods that can be mounted.
+    `mount_of` looks up a mount by accessor, and `auth_types` returns the available auth method types.
     """
     return EngineType(
         name="identity",

@@ -1,4 +1,4 @@
-"""The identity engine's instance, and what its paths share."""
+"""The identity engine, and the validation and formatting that its paths share."""
 
 from collections.abc import Callable, Collection
 from typing import Any, Final
@@ -20,14 +20,14 @@ NAME_BYTES_MAX: Final = 1024
 
 
 class IdentityName(Text):
-    """A name of an entity or a group. Case does not count, and answers show it as it was written."""
+    """The name of an entity or group. It is case-insensitive, and responses preserve its original case."""
 
     __slots__ = ()
     fold = staticmethod(lowered)
 
 
 class IdentityEngine(Engine):
-    """`identity/`; its records are the node's identity store, not the mount's own folder."""
+    """The `identity/` engine. Its records are in the node's identity store, not in the mount's own storage."""
 
     def __init__(
         self,
@@ -36,34 +36,34 @@ class IdentityEngine(Engine):
         mount_of: Callable[[str], Mount | None],
         auth_types: Callable[[], Collection[str]],
     ) -> None:
-        """Keep the store, and the two questions about mounts."""
+        """Keep the store and the two callbacks that query mounts."""
         super().__init__(context)
         self.store = store
         self.mount_of = mount_of
         self.auth_types = auth_types
 
     def auth_mount(self, accessor: str) -> Mount:
-        """The auth method with this accessor. Raises BadRequest."""
+        """Return the auth mount with this accessor. Raise BadRequest if there is none."""
         mount = self.mount_of(accessor)
         if mount is None or not mount.is_auth:
             raise BadRequest(f'invalid mount accessor "{accessor[:128]}"')
         return mount
 
     def mount_path(self, accessor: str) -> str:
-        """Where the mount with this accessor is; "" if it is gone."""
+        """Return the path of the mount with this accessor, or "" if it no longer exists."""
         mount = self.mount_of(accessor)
         return "" if mount is None else mount.path
 
 
 def checked_name(name: str) -> str:
-    """The same name. Raises BadRequest if it is too long or not printable."""
+    """Return the name unchanged. Raise BadRequest if it is too long or not printable."""
     if len(name.encode("utf-8", "surrogatepass")) > NAME_BYTES_MAX or not name.isprintable():
         raise BadRequest("the name is too long or has characters that cannot be printed")
     return name
 
 
 def checked_metadata(metadata: dict[str, str]) -> dict[str, str] | None:
-    """The same metadata, None for none. Raises BadRequest if they break a limit."""
+    """Return the metadata unchanged, or None if it is empty. Raise BadRequest if it exceeds a limit."""
     if len(metadata) > METADATA_KEYS_MAX:
         raise BadRequest(f"metadata can contain at most {METADATA_KEYS_MAX} key/value pairs")
     for key, value in metadata.items():
@@ -75,7 +75,7 @@ def checked_metadata(metadata: dict[str, str]) -> dict[str, str] | None:
 
 
 def checked_policies(names: list[str]) -> tuple[str, ...]:
-    """Lower-case names without repetition, sorted. Raises BadRequest for root, which no identity may carry."""
+    """Return policy names lowercased, deduplicated and sorted. Raise BadRequest for `root`, which identity forbids."""
     cleaned = sanitize_policies(names)
     if "root" in cleaned:
         raise BadRequest("policies cannot contain root")
@@ -83,7 +83,7 @@ def checked_policies(names: list[str]) -> tuple[str, ...]:
 
 
 def describe_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:
-    """An alias as answers show it within its owner."""
+    """Return an alias in API format, as it appears within its entity or group."""
     return {
         "canonical_id": alias.owner,
         "creation_time": format_micros(alias.created),
@@ -101,6 +101,6 @@ def describe_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:
 
 
 def list_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:
-    """An alias as lists of its owners show it."""
+    """Return the short form of an alias, for lists of entities and groups."""
     shown = describe_alias(engine, alias)
     return {key: shown[key] for key in ("id", "mount_accessor", "mount_path", "mount_type", "name")}

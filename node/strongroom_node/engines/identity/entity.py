@@ -25,11 +25,11 @@ from strongroom_node.sdk.timestamps import format_micros
 from strongroom_storage.transaction import Transaction
 
 _BATCH: Final = 500
-"""Entities that one transaction deletes."""
+"""Number of entities that one transaction deletes."""
 
 
 def describe(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
-    """An entity as a read shows it."""
+    """Return an entity in API format."""
     direct, inherited = engine.store.group_ids(entity.id)
     return {
         "aliases": [describe_alias(engine, alias) for alias in entity.aliases],
@@ -49,13 +49,13 @@ def describe(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
 
 
 async def read_by_id(engine: IdentityEngine, request: Request) -> Response | None:
-    """An entity by its id."""
+    """Read an entity by ID."""
     entity = engine.store.entity_itself(request.fields["id"])
     return None if entity is None else Response(data=describe(engine, entity))
 
 
 async def read_by_name(engine: IdentityEngine, request: Request) -> Response | None:
-    """An entity by its name."""
+    """Read an entity by name."""
     entity = engine.store.entity_by_name(request.fields["name"])
     return None if entity is None else Response(data=describe(engine, entity))
 
@@ -76,7 +76,7 @@ def _changes(request: Request) -> dict[str, Any]:
 async def _write(
     engine: IdentityEngine, request: Request, find: Callable[[Transaction], Entity | None]
 ) -> Response | None:
-    """Change what `find` finds, else make an entity; only a new one is told of."""
+    """Update the entity that `find` returns, or create one. Only a creation returns a response body."""
     changes, now = _changes(request), engine.store.now()
     with engine.store.view.transaction() as tx:
         before = find(tx)
@@ -87,7 +87,7 @@ async def _write(
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
-    """Change the entity with the given id or name, or make one."""
+    """Update the entity with the provided ID or name, or create an entity."""
 
     def find(tx: Transaction) -> Entity | None:
         if request.get("id"):
@@ -98,12 +98,12 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def write_by_id(engine: IdentityEngine, request: Request) -> Response | None:
-    """Change an entity. Raises BadRequest if there is none with the id."""
+    """Update an entity by ID. Raise BadRequest if it does not exist."""
     return await _write(engine, request, lambda tx: _present(tx, request.fields["id"]))
 
 
 async def write_by_name(engine: IdentityEngine, request: Request) -> Response | None:
-    """Change the entity with the name, or make it."""
+    """Create or update the entity with this name."""
     return await _write(engine, request, lambda tx: entities.by_name(tx, request.fields["name"]))
 
 
@@ -115,13 +115,13 @@ def _present(tx: Transaction, entity_id: str) -> Entity:
 
 
 async def delete_by_id(engine: IdentityEngine, request: Request) -> Response | None:
-    """Remove an entity."""
+    """Delete an entity by ID."""
     await _delete(engine, [request.fields["id"]])
     return None
 
 
 async def delete_by_name(engine: IdentityEngine, request: Request) -> Response | None:
-    """Remove an entity."""
+    """Delete an entity by name."""
     entity = engine.store.entity_by_name(request.fields["name"])
     if entity is not None:
         await _delete(engine, [entity.id])
@@ -129,7 +129,7 @@ async def delete_by_name(engine: IdentityEngine, request: Request) -> Response |
 
 
 async def delete_batch(engine: IdentityEngine, request: Request) -> Response | None:
-    """Remove several entities."""
+    """Delete several entities by ID."""
     ids = request.get("entity_ids", [])
     if not ids:
         raise BadRequest("missing entity ids to delete")
@@ -149,7 +149,7 @@ async def _delete(engine: IdentityEngine, ids: list[str]) -> None:
 
 
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
-    """Ids, with name and aliases of each."""
+    """List entity IDs, with the name and aliases of each entity."""
     ids = engine.store.view.list_page(keys.ENTITY, *request.page)
     info = {}
     for entity_id in ids:
@@ -160,7 +160,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:
-    """Names as they were given."""
+    """List entity names in their original case."""
     view = engine.store.view
     after, limit = request.page
     start = keys.name_key(after) if after else ""

@@ -1,4 +1,4 @@
-"""Paths of entity aliases, under their present and their old name."""
+"""Paths of entity aliases, under `entity-alias` and the deprecated `alias`."""
 
 from typing import Any, Final
 
@@ -23,7 +23,7 @@ _INCOMPLETE: Final = "'id' or 'mount_accessor' and 'name' must be provided"
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
-    """An alias by its id."""
+    """Read an entity alias by ID."""
     alias = _alias(engine.store.by_alias_id(request.fields["id"]), request.fields["id"])
     return None if alias is None else Response(data={**describe_alias(engine, alias), "namespace_id": "root"})
 
@@ -33,7 +33,7 @@ def _alias(entity: Entity | None, alias_id: str) -> Alias | None:
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
-    """Make an alias, or change the one with the given id, or with the given mount and name."""
+    """Create an alias, or update the one with the provided ID, or with the provided mount and name."""
     name, accessor = checked_name(request.get("name", "")), request.get("mount_accessor", "")
     alias_id = request.get("id", "")
     if not alias_id and not (name and accessor):
@@ -66,7 +66,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 def _holder(tx: Transaction, alias_id: str, accessor: str, name: str) -> Entity | None:
-    """The entity that has the alias now. Raises BadRequest for an id that no alias has."""
+    """Return the entity that currently has the alias. Raise BadRequest for an unknown alias ID."""
     if not alias_id:
         return entities.by_alias(tx, accessor, name)
     owner = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
@@ -77,7 +77,7 @@ def _holder(tx: Transaction, alias_id: str, accessor: str, name: str) -> Entity 
 
 
 def _target(tx: Transaction, request: Request, holder: Entity | None, now: int) -> Entity:
-    """The entity that shall have the alias: the one asked for, else the one that has it, else a new one."""
+    """Return the entity to attach the alias to: the requested one, else its current owner, else a new one."""
     wanted = request.get("canonical_id") or request.get("entity_id")
     if wanted:
         target = entities.get(tx, wanted)
@@ -88,7 +88,7 @@ def _target(tx: Transaction, request: Request, holder: Entity | None, now: int) 
 
 
 async def delete(engine: IdentityEngine, request: Request) -> Response | None:
-    """Remove an alias."""
+    """Delete an entity alias."""
     alias_id = request.fields["id"]
     with engine.store.view.transaction() as tx:
         owner = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
@@ -100,7 +100,7 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
-    """Ids, with what each is an alias of."""
+    """List alias IDs, with the entity, mount, name and metadata of each alias."""
     ids = engine.store.view.list_page(keys.ALIAS, *request.page)
     told = (
         "canonical_id",

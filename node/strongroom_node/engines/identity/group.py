@@ -26,13 +26,13 @@ from strongroom_node.sdk.timestamps import format_micros
 from strongroom_storage.transaction import Transaction
 
 MEMBERS_MAX: Final = 250_000
-"""Members that one request may list: as many strings as the listener accepts in a body by default."""
+"""Maximum number of members in one request; the listener's default limit on strings in a body."""
 
 _LEAVE_STEP: Final = 5000
-"""Memberships that one transaction ends when a group is removed."""
+"""Number of memberships that one transaction removes when a group is deleted."""
 
 _MEMBERS_STEP: Final = 1000
-"""Memberships that one transaction changes: some 20 ms of work, after which others have their turn."""
+"""Number of memberships that one transaction changes. Other requests run after each batch of about 20 ms."""
 _EXTERNAL_MEMBERS: Final = "member entities can't be set manually for external groups"
 _ALIAS_KEYS: Final = (
     "canonical_id",
@@ -49,7 +49,7 @@ _ALIAS_KEYS: Final = (
 
 
 def describe(engine: IdentityEngine, group: Group) -> dict[str, Any]:
-    """A group as a read shows it."""
+    """Return a group in API format."""
     view = engine.store.view
     members, children = groups.members(view, group.id), groups.children(view, group.id)
     alias = {} if group.alias is None else describe_alias(engine, group.alias)
@@ -71,13 +71,13 @@ def describe(engine: IdentityEngine, group: Group) -> dict[str, Any]:
 
 
 async def read_by_id(engine: IdentityEngine, request: Request) -> Response | None:
-    """A group by its id."""
+    """Read a group by ID."""
     group = engine.store.group(request.fields["id"])
     return None if group is None else Response(data=describe(engine, group))
 
 
 async def read_by_name(engine: IdentityEngine, request: Request) -> Response | None:
-    """A group by its name."""
+    """Read a group by name."""
     group = engine.store.group_by_name(request.fields["name"])
     return None if group is None else Response(data=describe(engine, group))
 
@@ -113,7 +113,7 @@ def _type_of(request: Request, before: Group | None) -> str:
 async def _write(
     engine: IdentityEngine, request: Request, find: Callable[[Transaction], Group | None]
 ) -> Response | None:
-    """Change what `find` finds, else make a group; only a new one is told of."""
+    """Update the group that `find` returns, or create one. Only a creation returns a response body."""
     changes, now = _changes(request), engine.store.now()
     members: list[groups.Change] = []
     await _require_entities(engine, request.get("member_entity_ids", []))
@@ -126,7 +126,7 @@ async def _write(
             _set_groups(tx, request, base.id)
         if request.has("member_entity_ids"):
             members = groups.member_changes(tx, base.id, request.fields["member_entity_ids"])
-            if members and kind == "external":  # an empty list would take out whom the auth method put in
+            if members and kind == "external":  # an empty list would remove the auth method's members
                 raise BadRequest(_EXTERNAL_MEMBERS)
             groups.change_members(tx, base.id, members[:_MEMBERS_STEP])
         written = _present(tx, base.id).modify_index
@@ -141,7 +141,7 @@ async def _write(
 
 
 async def _require_entities(engine: IdentityEngine, members: Sequence[str]) -> None:
-    """Refuse a long list for an id that is none before its first step is stored; the steps look again."""
+    """Reject a long member list with an unknown entity ID before any batch is stored. Each batch checks again."""
     for start in range(0, len(members) if len(members) > _MEMBERS_STEP else 0, _MEMBERS_STEP):
         for entity_id in members[start : start + _MEMBERS_STEP]:
             if engine.store.entity_itself(entity_id) is None:
@@ -159,7 +159,7 @@ def _set_groups(tx: Transaction, request: Request, group_id: str) -> None:
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
-    """Change the group with the given id or name, or make one."""
+    """Update the group with the provided ID or name, or create a group."""
 
     def find(tx: Transaction) -> Group | None:
         if request.get("id"):
@@ -170,12 +170,12 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def write_by_id(engine: IdentityEngine, request: Request) -> Response | None:
-    """Change a group. Raises BadRequest if there is none with the id."""
+    """Update a group by ID. Raise BadRequest if it does not exist."""
     return await _write(engine, request, lambda tx: _present(tx, request.fields["id"]))
 
 
 async def write_by_name(engine: IdentityEngine, request: Request) -> Response | None:
-    """Change the group with the name, or make it."""
+    """Create or update the group with this name."""
     return await _write(engine, request, lambda tx: groups.by_name(tx, request.fields["name"]))
 
 
@@ -187,13 +187,13 @@ def _present(tx: Transaction, group_id: str) -> Group:
 
 
 async def delete_by_id(engine: IdentityEngine, request: Request) -> Response | None:
-    """Remove a group."""
+    """Delete a group by ID."""
     await _delete(engine, request.fields["id"])
     return None
 
 
 async def delete_by_name(engine: IdentityEngine, request: Request) -> Response | None:
-    """Remove a group."""
+    """Delete a group by name."""
     group = engine.store.group_by_name(request.fields["name"])
     if group is not None:
         await _delete(engine, group.id)
@@ -212,7 +212,7 @@ async def _delete(engine: IdentityEngine, group_id: str) -> None:
 
 
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
-    """Ids, with name, number of members and alias of each."""
+    """List group IDs, with the name, member and parent counts, and alias of each group."""
     ids = engine.store.view.list_page(keys.GROUP, *request.page)
     info: dict[str, dict[str, Any]] = {}
     for group_id in ids:
@@ -230,7 +230,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:
-    """Names as they were given."""
+    """List group names in their original case."""
     view = engine.store.view
     after, limit = request.page
     start = keys.name_key(after) if after else ""

@@ -1,4 +1,4 @@
-"""Paths of group aliases: what an auth method calls an external group."""
+"""Paths of group aliases, which are the names of external groups in an auth method."""
 
 from typing import Any, Final
 
@@ -16,7 +16,7 @@ from strongroom_storage.transaction import Transaction
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
-    """A group alias by its id."""
+    """Read a group alias by ID."""
     group = engine.store.group_by_alias_id(request.fields["id"])
     if group is None or group.alias is None:
         return None
@@ -24,7 +24,7 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
-    """Give an external group an alias, or change the alias with the given id."""
+    """Create an alias for an external group, or update the alias with the provided ID."""
     name, accessor = checked_name(request.get("name", "")), request.get("mount_accessor", "")
     alias_id, now = request.get("id", ""), engine.store.now()
     if not alias_id and not name:
@@ -56,7 +56,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 def _holder(tx: Transaction, alias_id: str, accessor: str, name: str) -> Group | None:
-    """The group that has the alias now. Raises BadRequest for an id that no alias has."""
+    """Return the group that currently has the alias. Raise BadRequest for an unknown alias ID."""
     if not alias_id:
         found = tx.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.name_key(name)}")
         return None if found is None else groups.get(tx, keys.split(found)[1])
@@ -68,7 +68,7 @@ def _holder(tx: Transaction, alias_id: str, accessor: str, name: str) -> Group |
 
 
 def _target(tx: Transaction, request: Request, holder: Group | None, now: int) -> Group:
-    """The group that shall have the alias: the one asked for, else the one that has it, else a new external one."""
+    """Return the group to attach the alias to: the requested one, else its current owner, else a new external one."""
     wanted = request.get("canonical_id")
     if wanted:
         target = groups.get(tx, wanted)
@@ -79,7 +79,7 @@ def _target(tx: Transaction, request: Request, holder: Group | None, now: int) -
 
 
 async def delete(engine: IdentityEngine, request: Request) -> Response | None:
-    """Remove a group alias; the group stays."""
+    """Delete a group alias. The group remains."""
     alias_id = request.fields["id"]
     with engine.store.view.transaction() as tx:
         owner = tx.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
@@ -91,7 +91,7 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
-    """Ids, with the group of each."""
+    """List group alias IDs, with the group, mount and name of each alias."""
     ids = engine.store.view.list_page(keys.GROUP_ALIAS, *request.page)
     told = ("canonical_id", "mount_accessor", "mount_path", "mount_type", "name")
     info = {}

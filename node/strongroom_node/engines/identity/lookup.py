@@ -1,4 +1,4 @@
-"""Finding entities and groups by what is known of them."""
+"""Look up entities and groups by ID, name or alias."""
 
 from typing import Final
 
@@ -11,11 +11,11 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 _CHARACTERS_MAX: Final = 4096
-"""No name, id or accessor is as long; comparing spellings takes 0.2 us a character."""
+"""Longer than any name, ID or accessor. Normalizing a name takes 0.2 us per character."""
 
 
 def _query(request: Request) -> tuple[str, str, str]:
-    """Which way to look, and the one or two texts to look for. Raises BadRequest unless there is exactly one way."""
+    """Return the lookup criterion and its one or two values. Raise BadRequest unless there is exactly one criterion."""
     ways = [(way, str(request.get(way)), "") for way in ("id", "name", "alias_id") if request.get(way)]
     alias_name, accessor = str(request.get("alias_name", "")), str(request.get("alias_mount_accessor", ""))
     if bool(alias_name) != bool(accessor):
@@ -32,7 +32,7 @@ def _query(request: Request) -> tuple[str, str, str]:
 
 
 async def lookup_entity(engine: IdentityEngine, request: Request) -> Response | None:
-    """An entity; nothing if none fits."""
+    """Return the matching entity, or no response if there is none."""
     store = engine.store
     match _query(request):
         case "id", wanted, _:
@@ -47,7 +47,7 @@ async def lookup_entity(engine: IdentityEngine, request: Request) -> Response | 
 
 
 async def lookup_group(engine: IdentityEngine, request: Request) -> Response | None:
-    """A group; nothing if none fits."""
+    """Return the matching group, or no response if there is none."""
     store = engine.store
     match _query(request):
         case "id", wanted, _:

@@ -1,4 +1,4 @@
-"""Merges entities that turned out to be the same person or program."""
+"""Merge entities that represent the same person or application."""
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.identity import entities
@@ -10,7 +10,7 @@ from strongroom_node.sdk.response import Response
 
 
 async def merge(engine: IdentityEngine, request: Request) -> Response | None:
-    """Move aliases, groups and policies of some entities to another; their ids stand for it from then on."""
+    """Move the aliases, groups and policies of entities to a target entity, to which their IDs then resolve."""
     target_id, source_ids = request.get("to_entity_id", ""), request.get("from_entity_ids", [])
     if not target_id:
         raise BadRequest("missing entity id to merge to")
@@ -29,7 +29,7 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
             if source is None:
                 raise BadRequest("entity id to merge from is invalid")
             if source.disabled and not target.disabled:
-                # Else whoever may merge could let somebody in again who was shut out.
+                # Otherwise permission to merge would be enough to re-enable a disabled user.
                 raise BadRequest("an entity to merge from is disabled: enable or delete it first")
             sources.append(source)
             engine.store.mfa.merge(tx, target_id, source_id, keep_targets=request.get("force", False))

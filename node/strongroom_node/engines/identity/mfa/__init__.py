@@ -1,4 +1,4 @@
-"""Paths of login MFA: its methods, which logins need one, and callers' TOTP secrets."""
+"""Paths of login MFA: methods, login enforcements and TOTP secrets."""
 
 from strongroom_node.engines.identity.mfa import enforcements, methods, secrets
 

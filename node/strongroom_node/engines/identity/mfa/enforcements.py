@@ -15,13 +15,13 @@ _WHOM: Final = ("auth_method_accessors", "auth_method_types", "identity_group_id
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
-    """An enforcement by its name."""
+    """Read an enforcement by name."""
     found = engine.store.mfa.enforcement(request.fields["name"])
     return None if found is None else Response(data=found.describe())
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
-    """Make an enforcement, or replace the one of the name. Raises BadRequest for what it names and is not there."""
+    """Create or replace an enforcement. Raise BadRequest if it refers to anything that does not exist."""
     given = {name: tuple(dict.fromkeys(request.get(name, []))) for name in ("mfa_method_ids", *_WHOM)}
     if not given["mfa_method_ids"]:
         raise BadRequest("missing method ids")
@@ -33,7 +33,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 def _check(engine: IdentityEngine, given: Mapping[str, tuple[str, ...]]) -> None:
-    """A name that is misspelt would protect nothing."""
+    """Raise BadRequest for an unknown target, because a misspelled one would protect nothing."""
     store = engine.store
     mounts = [engine.mount_of(accessor) for accessor in given["auth_method_accessors"]]
     if not all(mount is not None and mount.is_auth for mount in mounts):
@@ -47,13 +47,13 @@ def _check(engine: IdentityEngine, given: Mapping[str, tuple[str, ...]]) -> None
 
 
 async def delete(engine: IdentityEngine, request: Request) -> Response | None:
-    """Remove an enforcement."""
+    """Delete an enforcement."""
     await engine.store.mfa.delete_enforcement(request.fields["name"])
     return None
 
 
-async def list_names(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- a handler's shape
-    """Names of the enforcements, with what a read shows."""
+async def list_names(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
+    """List enforcement names, with the settings of each."""
     found = engine.store.mfa.enforcements()
     return listing([one.name for one in found], {one.name: one.describe() for one in found})
 

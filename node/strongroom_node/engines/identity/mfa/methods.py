@@ -15,13 +15,13 @@ from strongroom_node.sdk.response import Response, listing
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
-    """A method by its id."""
+    """Read an MFA method of any type by ID."""
     method = engine.store.mfa.method(request.fields["method_id"])
     return None if method is None else Response(data=method.describe())
 
 
-async def list_all(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- a handler's shape
-    """Ids of all methods, with what a read shows."""
+async def list_all(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
+    """List the IDs of all MFA methods, with the settings of each."""
     return _listed(engine.store.mfa.methods())
 
 
@@ -30,26 +30,26 @@ def _listed(methods: list[Method]) -> Response | None:
 
 
 async def _read(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
-    """A method of one type. Raises BadRequest if it is of another."""
+    """Read a method of one type. Raise BadRequest if the method has a different type."""
     method = engine.store.mfa.method(request.fields["method_id"])
     if method is not None and method.type != kind:
         raise BadRequest(f"failed to find the method ID under MFA type {kind}.")
     return None if method is None else Response(data=method.describe())
 
 
-async def _list(kind: str, engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- the same
+async def _list(kind: str, engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- as above
     return _listed([method for method in engine.store.mfa.methods() if method.type == kind])
 
 
 async def _write(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
-    """Make a method, or give one other settings; what is not given gets its default."""
+    """Create a method or replace its settings. Omitted fields get their defaults."""
     name, method_id = checked_name(request.get("method_name", "")), request.get("method_id", "")
     made = await engine.store.mfa.put_method(method_id, name, READERS[kind](request))
     return None if method_id else Response(data={"method_id": made})
 
 
 async def _delete(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
-    """Remove a method, and the secrets that callers have for it."""
+    """Delete a method and all entities' secrets for it."""
     await engine.store.mfa.delete_method(request.fields["method_id"], kind)
     return None
 

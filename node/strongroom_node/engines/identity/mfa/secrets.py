@@ -1,4 +1,4 @@
-"""Paths of callers' TOTP secrets: made once, shown once."""
+"""Paths of entities' TOTP secrets. A secret is returned only once, when it is generated."""
 
 from typing import Final
 
@@ -17,7 +17,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 
 async def generate(engine: IdentityEngine, request: Request) -> Response:
-    """A secret for the caller's own entity."""
+    """Generate a TOTP secret for the caller's own entity."""
     method = _method(engine, request)
     entity_id = "" if request.auth is None else request.auth.entity_id
     if not entity_id:
@@ -26,13 +26,13 @@ async def generate(engine: IdentityEngine, request: Request) -> Response:
 
 
 async def generate_for(engine: IdentityEngine, request: Request) -> Response:
-    """A secret for any entity."""
+    """Generate a TOTP secret for any entity."""
     method = _method(engine, request)
     return await _generate(engine, method, _entity(engine, request.get("entity_id", "")))
 
 
 async def _generate(engine: IdentityEngine, method: Method, entity: Entity) -> Response:
-    """One that is there stays: else a stolen token would be enough to take the second factor over."""
+    """Generate a secret unless one exists. Replacing it would let a stolen token take over the second factor."""
     settings, mfa = method.settings, engine.store.mfa
     if mfa.has_secret(method.id, entity.id) or not isinstance(settings, TOTPSettings):
         return _there_already(method)
@@ -59,7 +59,7 @@ def _there_already(method: Method) -> Response:
 
 
 async def destroy(engine: IdentityEngine, request: Request) -> Response | None:
-    """Take an entity's secret away, so that another one can be made."""
+    """Delete an entity's TOTP secret, so that a new one can be generated."""
     method = _method(engine, request)
     await engine.store.mfa.destroy_secret(method.id, _entity(engine, request.get("entity_id", "")).id)
     return None

@@ -1,4 +1,4 @@
-"""The settings of each type of MFA method, read from requests. Pure."""
+"""Parse the settings of each MFA method type from requests. No I/O."""
 
 import re
 from collections.abc import Callable
@@ -16,15 +16,15 @@ from strongroom_node.sdk.totp import ALGORITHMS, SECRET_BYTES_MAX
 PERIOD_SECONDS_MAX: Final = 3600
 TRIES_MAX: Final = 100
 _TRIES: Final = 5
-"""Vault's default, also for who asks for none."""
+"""Vault's default, which also applies if the request sets 0."""
 
 _HOST_CHARACTERS_MAX: Final = 260
-"""Of a name in DNS and a port."""
+"""Enough for a DNS name and a port."""
 _HOST: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?(?::\d{1,5})?")
 
 
 def read_totp(request: Request) -> Settings:
-    """Raises BadRequest for what no authenticator app could use."""
+    """Parse TOTP settings. Raise BadRequest for values that authenticator apps cannot use."""
     issuer = _given(request, "issuer", "issuer must be set")
     period, key_size = int(request.get("period")), request.get("key_size")
     if not 0 < period <= PERIOD_SECONDS_MAX:
@@ -55,7 +55,7 @@ def read_totp(request: Request) -> Settings:
 
 
 def read_duo(request: Request) -> Settings:
-    """Raises BadRequest."""
+    """Parse Duo settings. Raise BadRequest if they are incomplete or invalid."""
     return DuoSettings(
         secret_key=_given(request, "secret_key", "secret_key is empty"),
         integration_key=_given(request, "integration_key", "integration_key is empty"),
@@ -67,7 +67,7 @@ def read_duo(request: Request) -> Settings:
 
 
 def read_okta(request: Request) -> Settings:
-    """Raises BadRequest."""
+    """Parse Okta settings. Raise BadRequest if they are incomplete or invalid."""
     is_production = request.get("production", True)
     return OktaSettings(
         org_name=_host(_given(request, "org_name", "org_name must be set")),
@@ -79,7 +79,7 @@ def read_okta(request: Request) -> Settings:
 
 
 def read_pingid(request: Request) -> Settings:
-    """From the file that PingID's administrators download. Raises BadRequest."""
+    """Parse the settings file that PingID administrators download. Raise BadRequest if it is invalid."""
     encoded = _given(request, "settings_file_base64", "settings_file_base64 is empty")
     try:
         lines = decode_base64(encoded).decode().splitlines()
@@ -112,7 +112,7 @@ def read_pingid(request: Request) -> Settings:
 
 
 def _key(text: str) -> bytes:
-    """The key of a settings file, in either alphabet of base64."""
+    """Decode the key from a settings file, in standard or URL-safe base64."""
     try:
         return decode_base64url(text.rstrip("=").replace("+", "-").replace("/", "_"))
     except Base64Invalid:
@@ -127,7 +127,7 @@ def _given(request: Request, name: str, refusal: str) -> str:
 
 
 def _host(name: str) -> str:
-    """A host name, with a port perhaps: nothing that would lead the keys elsewhere."""
+    """Accept only a host name with an optional port, so that the credentials cannot be sent elsewhere."""
     if len(name) > _HOST_CHARACTERS_MAX or _HOST.fullmatch(name) is None:
         raise BadRequest("not a host name")
     return name

@@ -1,4 +1,4 @@
-"""OpenID Connect: identity tokens, and providers that other programs let users log in at."""
+"""OpenID Connect: identity tokens, and OIDC providers through which users log in to other applications."""
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import (
@@ -27,6 +27,6 @@ PATHS = (
 
 
 async def keep(engine: IdentityEngine) -> None:
-    """What time asks for: keys rotate, and what has ended goes."""
+    """Run the periodic work: rotate keys that are due and delete expired grants."""
     await keyring.rotate_due(engine)
     await grants.sweep(engine)

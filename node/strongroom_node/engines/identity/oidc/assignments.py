@@ -1,4 +1,4 @@
-"""`oidc/assignment`: who may log in at clients."""
+"""`oidc/assignment`: the entities and groups that may log in to a client."""
 
 import msgspec
 
@@ -10,7 +10,7 @@ from strongroom_node.sdk.records import updated
 
 
 def may_log_in(engine: IdentityEngine, entity_id: str, client: Client) -> bool:
-    """True if one of the client's assignments has the entity, or a group that it is in."""
+    """Return whether the entity is active and one of the client's assignments includes it or one of its groups."""
     if not engine.store.is_active(entity_id):
         return False
     direct, inherited = engine.store.group_ids(entity_id)

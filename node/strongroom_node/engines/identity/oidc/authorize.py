@@ -1,6 +1,6 @@
-"""The authorization endpoint: a logged-in user allows a client to learn who they are.
+"""The authorization endpoint, where a logged-in user authorizes a client to learn their identity.
 
-A page asks it for the user, and sends the user back to the client with the code.
+A web page calls the endpoint on the user's behalf, and redirects the user to the client with the code.
 """
 
 import re
@@ -23,7 +23,7 @@ from strongroom_node.sdk.response import Response, plain
 
 CODE: Final = "code"
 TEXT_CHARACTERS_MAX: Final = 4096
-"""Of `nonce` and of `scope`, which are kept until the code is exchanged."""
+"""Limit for `nonce` and `scope`, which are stored until the code is exchanged."""
 
 METHODS: Final = ("plain", "S256")
 _CHALLENGE: Final = re.compile(r"[A-Za-z0-9._~-]{43,128}")
@@ -31,7 +31,7 @@ _CHALLENGE: Final = re.compile(r"[A-Za-z0-9._~-]{43,128}")
 
 
 async def authorize(engine: IdentityEngine, request: Request) -> Response | None:
-    """A code for the client, which it exchanges for tokens."""
+    """Issue an authorization code, which the client exchanges for tokens."""
     state = str(request.get("state", ""))
     try:
         grant = _granted(engine, request)
@@ -44,7 +44,7 @@ async def authorize(engine: IdentityEngine, request: Request) -> Response | None
 
 
 def _granted(engine: IdentityEngine, request: Request) -> Grant:
-    """What the code will stand for. Raises Refusal."""
+    """Validate the authorization request and build its grant. Raise Refusal if it is invalid."""
     name = request.fields["name"]
     provider = provider_of(engine, name)
     if provider is None:
@@ -93,7 +93,7 @@ def _client(engine: IdentityEngine, request: Request, provider: Provider) -> tup
 
 
 def _challenge(request: Request, client: Client) -> tuple[str, str]:
-    """The client's proof to come (PKCE, RFC 7636), which a public client must have."""
+    """Return the PKCE challenge and method (RFC 7636). A public client must provide a challenge."""
     challenge, method = request.get("code_challenge", ""), request.get("code_challenge_method", METHODS[0])
     if not challenge:
         if client.client_type == "public":
@@ -117,7 +117,7 @@ def _user(engine: IdentityEngine, request: Request, client: Client) -> str:
 
 
 def _authenticated(engine: IdentityEngine, request: Request) -> int:
-    """When the user logged in, if the client wants to know; 0 if not."""
+    """Enforce `max_age` and return the time of the user's login. Return 0 if the request has no `max_age`."""
     max_age = request.fields.get("max_age")
     if max_age is None or request.auth is None:
         return 0

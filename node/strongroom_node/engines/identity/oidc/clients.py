@@ -1,4 +1,4 @@
-"""`oidc/client`: programs that users log in at."""
+"""`oidc/client`: the applications (relying parties) that users log in to."""
 
 from typing import Any, Final
 
@@ -21,7 +21,7 @@ _SECRET_CHARACTERS: Final = 64
 
 
 def client_of(engine: IdentityEngine, client_id: str) -> tuple[str, Client] | None:
-    """Name and settings of the client with an id."""
+    """Return the name and settings of the client with this ID, or None."""
     is_id = len(client_id) <= _ID_CHARACTERS and client_id.isalnum() and client_id.isascii()
     name = engine.store.oidc.get(CLIENT_IDS + client_id) if is_id else None
     found = None if name is None else CLIENTS.get(engine.store.oidc, name.decode())
@@ -29,14 +29,14 @@ def client_of(engine: IdentityEngine, client_id: str) -> tuple[str, Client] | No
 
 
 async def write_client(engine: IdentityEngine, request: Request) -> Response | None:
-    """Make a client, or change the fields that are given."""
+    """Create a client, or update the provided fields."""
     await keyring.ensure_default(engine, request.get("key"))
     await CLIENTS.change(engine, request, _changed)
     return None
 
 
 def _changed(before: Client | None, request: Request) -> Client:
-    """The client with the fields that are given. Raises BadRequest."""
+    """Return the client updated with the request's fields. Raise BadRequest for an invalid or immutable value."""
     client = before or _new_client(request.get("client_type"), request.get("key"))
     for fixed in ("client_type", "key"):
         if request.fields.get(fixed, getattr(client, fixed)) != getattr(client, fixed):
@@ -53,18 +53,18 @@ def _new_client(kind: str, key: str) -> Client:
 
 
 def _describe(client: Client) -> dict[str, Any]:
-    """A client's settings without its secret."""
+    """Return a client's settings without its secret."""
     return {label: value for label, value in msgspec.structs.asdict(client).items() if label != "client_secret"}
 
 
 def _describe_with_secret(client: Client) -> dict[str, Any]:
-    """A client's settings, and its secret if it has one."""
+    """Return a client's settings, including its secret if it has one."""
     secret = {"client_secret": client.client_secret} if client.client_secret else {}
     return {**_describe(client), **secret}
 
 
 async def list_clients(engine: IdentityEngine, request: Request) -> Response | None:
-    """Names of clients, with their settings."""
+    """List client names, with the settings of each."""
     names = CLIENTS.names(engine.store.oidc, *request.page)
     found = ((name, CLIENTS.get(engine.store.oidc, name)) for name in names)
     return listing(names, {name: _describe(client) for name, client in found if client is not None})

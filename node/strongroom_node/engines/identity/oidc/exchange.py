@@ -1,4 +1,4 @@
-"""The token endpoint, where a client exchanges its code, and the userinfo endpoint, where it asks for claims again."""
+"""The token endpoint, where a client exchanges its code, and the UserInfo endpoint, where it fetches claims."""
 
 import hashlib
 import hmac
@@ -27,7 +27,7 @@ _GRANT_TYPE: Final = "authorization_code"
 
 
 async def token(engine: IdentityEngine, request: Request) -> Response | None:
-    """An id token and an access token for a code."""
+    """Exchange an authorization code for an ID token and an access token."""
     try:
         return await _exchange(engine, request)
     except Refusal as refusal:
@@ -47,7 +47,7 @@ async def _exchange(engine: IdentityEngine, request: Request) -> Response:
         if not request.get(needed, ""):
             raise invalid(f"{needed} parameter is required")
     now = now_of(engine)
-    with engine.store.oidc.transaction() as tx:  # a code is used up whatever comes of it
+    with engine.store.oidc.transaction() as tx:  # the code is consumed even if the exchange fails
         grant = grants.take(tx, CODE, request.get("code"), now)
     await tx.commit()
     if grant is None or (grant.provider, grant.client_id) != (name, client.client_id):
@@ -80,7 +80,7 @@ async def _exchange(engine: IdentityEngine, request: Request) -> Response:
 
 
 def _authenticated_client(engine: IdentityEngine, request: Request) -> Client:
-    """The client, by HTTP Basic or by fields of the body (RFC 6749, section 2.3.1). Raises Refusal."""
+    """Authenticate the client by HTTP Basic or body fields (RFC 6749, section 2.3.1). Raise Refusal on failure."""
     client_id, secret = request.get("client_id", ""), request.get("client_secret", "")
     scheme, _, given = request.header("Authorization").partition(" ")
     if scheme.lower() == "basic":
@@ -98,7 +98,7 @@ def _authenticated_client(engine: IdentityEngine, request: Request) -> Client:
 
 
 def _check_allowed(engine: IdentityEngine, provider: Provider, client: Client) -> None:
-    """Raise Refusal for a client that the provider or the key is not for."""
+    """Raise Refusal unless both the provider and the signing key allow the client."""
     if not provider.allows(client.client_id):
         raise invalid("client is not authorized to use the provider")
     if not keyring.ring(engine, client.key).record.allows(client.client_id):
@@ -110,9 +110,9 @@ def _not_the_client() -> Refusal:
 
 
 def _check_proof(grant: Grant, verifier: str) -> None:
-    """Raise Refusal unless the code is presented by whoever asked for it (PKCE, RFC 7636, section 4.6).
+    """Raise Refusal unless the code verifier matches the code's challenge (PKCE, RFC 7636, section 4.6).
 
-    A verifier for a code without a challenge is refused too: somebody took the challenge out (RFC 9700, section 4.8).
+    A verifier for a code without a challenge is rejected too, as a PKCE downgrade attack (RFC 9700, section 4.8).
     """
     if not grant.code_challenge and not verifier:
         return
@@ -124,9 +124,9 @@ def _check_proof(grant: Grant, verifier: str) -> None:
 
 
 def _claims_of(engine: IdentityEngine, grant: Grant, client: Client, now: int) -> dict[str, Any]:
-    """What the scopes say of the user today.
+    """Return the user's current claims for the granted scopes.
 
-    Raises Refusal if the user may not log in at the client any more, or if two scopes make the same claim.
+    Raises Refusal if the user may no longer log in to the client, or if two scopes produce the same claim.
     """
     identity = engine.store.template_context(grant.entity_id)
     if identity is None or not may_log_in(engine, grant.entity_id, client):
@@ -142,7 +142,7 @@ def _claims_of(engine: IdentityEngine, grant: Grant, client: Client, now: int) -
 
 
 async def userinfo(engine: IdentityEngine, request: Request) -> Response | None:
-    """The user's claims, for the holder of an access token (OpenID Connect Core 1.0, section 5.3)."""
+    """Return the user's claims to the holder of an access token (OpenID Connect Core 1.0, section 5.3)."""
     try:
         grant, client = _bearer(engine, request)
         return plain(_claims_of(engine, grant, client, now_of(engine)))
@@ -152,7 +152,7 @@ async def userinfo(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 def _bearer(engine: IdentityEngine, request: Request) -> tuple[Grant, Client]:
-    """What the access token of a request stands for. Raises Refusal."""
+    """Return the grant and client of the request's access token. Raise Refusal if the token is invalid."""
     name = request.fields["name"]
     grant, provider = grants.look(engine, ACCESS, request.token), provider_of(engine, name)
     client = None if grant is None else client_of(engine, grant.client_id)

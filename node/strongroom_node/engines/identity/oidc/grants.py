@@ -1,7 +1,7 @@
-"""Authorization codes and access tokens of clients, which expire by themselves.
+"""Storage of authorization codes and access tokens, both of which expire.
 
-`grant/<minute of the end, 8 hexadecimal digits>/<SHA-256>`. The text begins with the minute, so it is found without an
-index, and what has ended is removed minute by minute.
+The key is `grant/<minute of expiry, 8 hexadecimal digits>/<SHA-256>`. A code or token starts with that minute, so it is
+found without an index, and expired grants are deleted one minute at a time.
 """
 
 import hashlib
@@ -18,18 +18,18 @@ from strongroom_storage.transaction import Transaction
 
 GRANTS: Final = "grant/"
 CODE_SECONDS: Final = 300
-"""RFC 6749 has ten minutes as the most (section 4.1.2). A client needs some seconds."""
+"""RFC 6749 recommends at most ten minutes (section 4.1.2). A client needs only seconds."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(tuple[int, Grant]).decode
 _SECRET_CHARACTERS: Final = 43  # 256 bits
 _TEXT: Final = re.compile(r"([0-9a-f]{8})[A-Za-z0-9]{43}")
 _SWEEP_MINUTES: Final = 1500
-"""Minutes that one round removes: more than a day has, should nobody have been active for so long."""
+"""Number of minutes that one sweep deletes: over a day's worth, in case there was no active node for that long."""
 
 
 def give(tx: Transaction, kind: str, grant: Grant, ends: int) -> str:
-    """A text that stands for a grant until a time. `kind` keeps codes from being access tokens."""
+    """Store a grant until `ends` and return its code or token. `kind` keeps a code from being used as a token."""
     text = f"{-(-ends // 60):08x}{random_base62(_SECRET_CHARACTERS)}"
     tx.put(_path(kind, text), _encode((ends, grant)))
     return text
@@ -47,23 +47,23 @@ def _open(packed: bytes | None, now: int) -> Grant | None:
 
 
 def take(tx: Transaction, kind: str, text: str, now: int) -> Grant | None:
-    """The grant, which nobody gets again."""
+    """Return an unexpired grant and delete it, so that it can be used only once."""
     if _TEXT.fullmatch(text) is None:
         return None
     path = _path(kind, text)
     packed = tx.get(path)
-    if packed is not None:  # else strangers with made-up codes would have us write
+    if packed is not None:  # otherwise forged codes would let unauthenticated clients cause writes
         tx.delete(path)
     return _open(packed, now)
 
 
 def look(engine: IdentityEngine, kind: str, text: str) -> Grant | None:
-    """The grant, which stays."""
+    """Return an unexpired grant without consuming it."""
     return _open(engine.store.oidc.get(_path(kind, text)), now_of(engine)) if _TEXT.fullmatch(text) else None
 
 
 async def sweep(engine: IdentityEngine) -> None:
-    """Remove what has ended."""
+    """Delete expired grants."""
     now = f"{now_of(engine) // 60:08x}"
     for minute in engine.store.oidc.list_page(GRANTS, limit=_SWEEP_MINUTES):
         if minute.rstrip("/") >= now:

@@ -1,4 +1,4 @@
-"""The issuer's URL, as identity tokens name it."""
+"""The issuer URL (`iss`) of identity tokens."""
 
 from typing import Final
 from urllib.parse import urlsplit
@@ -13,15 +13,15 @@ ISSUER_SET: Final = (
 
 
 def issuer_of(engine: IdentityEngine, configured: str, path: str) -> str:
-    """Who a token says made it. Without a configured address it is the active node's, so only that one can tell."""
+    """Return the issuer URL. By default it uses the active node's address, so only that node can compute it."""
     if not configured:
-        with engine.store.oidc.transaction():  # a standby sends the request on
+        with engine.store.oidc.transaction():  # makes a standby forward the request
             pass
     return f"{configured or engine.system.api_address()}/v1/identity/oidc{path}"
 
 
 def checked_issuer(text: str) -> str:
-    """The same address. Raises BadRequest for one with more than scheme, host and port."""
+    """Return the issuer unchanged. Raise BadRequest unless it has only a scheme, a host and an optional port."""
     if not text:
         return ""
     try:

@@ -1,4 +1,4 @@
-"""Named keys: making, rotating and using them."""
+"""Create, rotate and sign with named keys."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -20,7 +20,7 @@ _log = structlog.get_logger("identity")
 
 
 class KeyRing:
-    """A named key, ready to sign; kept between requests."""
+    """A named key that is ready to sign, cached between requests."""
 
     __slots__ = ("_signing", "record")
 
@@ -29,7 +29,7 @@ class KeyRing:
         self._signing: Key | None = None
 
     def sign(self, claims: dict[str, Any]) -> str:
-        """A token. Raises BadRequest for claims that do not fit into one."""
+        """Sign the claims as a JWT. Raise BadRequest if they exceed the size limit."""
         public = self.record.signing.public
         if self._signing is None:
             self._signing = signing.load(self.record.signing)
@@ -38,14 +38,14 @@ class KeyRing:
         return signing.sign(self._signing, public, claims)
 
     def public(self, now: int) -> Iterator[dict[str, str]]:
-        """The public keys of tokens that count now, and of those that are to come."""
+        """Yield the public keys to publish: the current key, the next key, and retired keys that have not expired."""
         yield self.record.signing.public
         yield self.record.following.public
         yield from (key.public for key in self.record.retired if key.ends > now)
 
 
 def ring(engine: IdentityEngine, name: str) -> KeyRing:
-    """A named key. Raises BadRequest."""
+    """Return a named key. Raise BadRequest if it does not exist."""
     found = engine.store.oidc.get_checked(KEYS.folder + name, KeyRing)
     if found is None:
         raise BadRequest(f'cannot find key "{name[:100]}"')
@@ -53,26 +53,26 @@ def ring(engine: IdentityEngine, name: str) -> KeyRing:
 
 
 def now_of(engine: IdentityEngine) -> int:
-    """Unix seconds."""
+    """Return the current time in whole Unix seconds."""
     return int(engine.system.now())
 
 
 async def sign(engine: IdentityEngine, key: KeyRing, claims: dict[str, Any]) -> str:
-    """A token; with RSA off the event loop."""
+    """Sign the claims as a JWT. RSA signing runs off the event loop."""
     if key.record.algorithm.startswith("RS"):
         return await engine.system.run_blocking(key.sign, claims)
     return key.sign(claims)
 
 
 async def new_keys(engine: IdentityEngine, algorithm: str, count: int) -> list[SigningKey]:
-    """New key pairs. Raises NotActive on a standby before it makes any."""
+    """Generate key pairs. On a standby, raise NotActive before generating any."""
     with engine.store.oidc.transaction():
         pass
     return [await engine.system.run_long(signing.generate, algorithm) for _ in range(count)]
 
 
 async def ensure_default(engine: IdentityEngine, name: str) -> None:
-    """Make the default key if that is meant and it is not there yet."""
+    """Create the default key if `name` refers to it and it does not exist yet."""
     if name != DEFAULT or engine.store.oidc.index_of(KEYS.folder + DEFAULT):
         return
     one, two = await new_keys(engine, DEFAULT_ALGORITHM, 2)
@@ -83,7 +83,7 @@ async def ensure_default(engine: IdentityEngine, name: str) -> None:
 
 
 def default_key(one: SigningKey, two: SigningKey, now: int) -> NamedKey:
-    """The default key as it is first made."""
+    """Build the default key with its initial settings."""
     return NamedKey(
         algorithm=DEFAULT_ALGORITHM,
         allowed_client_ids=(ANY,),
@@ -96,7 +96,7 @@ def default_key(one: SigningKey, two: SigningKey, now: int) -> NamedKey:
 
 
 def rotated(key: NamedKey, new: SigningKey, now: int, verification_ttl: int) -> NamedKey:
-    """The key after a rotation: the following pair signs, and what the last one signed counts for a while."""
+    """Return the key after a rotation: the next pair signs, and the old public key lasts for `verification_ttl`."""
     old = SigningKey(public=key.signing.public, ends=now + verification_ttl)
     kept = tuple(one for one in key.retired if one.ends > now)
     return msgspec.structs.replace(key, signing=key.following, following=new, retired=(*kept, old), rotated=now)
@@ -105,7 +105,7 @@ def rotated(key: NamedKey, new: SigningKey, now: int, verification_ttl: int) -> 
 async def rotate(
     engine: IdentityEngine, name: str, verification_ttl: int | None = None, *, if_due: bool = False
 ) -> None:
-    """Rotate a key now. Raises BadRequest if there is none."""
+    """Rotate a key now. Raise BadRequest if it does not exist."""
     before = KEYS.get(engine.store.oidc, name)
     if before is None:
         raise BadRequest(f'no named key found at "{name[:100]}"')
@@ -120,7 +120,7 @@ async def rotate(
 
 
 async def rotate_due(engine: IdentityEngine) -> None:
-    """Rotate every key whose time has come, each once."""
+    """Rotate each key that is due, once."""
     now = now_of(engine)
     for entry in engine.store.oidc.walk(DUE, limit=PAGE):
         at, _, name = entry.partition("/")
@@ -128,5 +128,5 @@ async def rotate_due(engine: IdentityEngine) -> None:
             return
         try:
             await rotate(engine, name, if_due=True)
-        except RequestError as error:  # the others have their time too
+        except RequestError as error:  # one failure must not block the other keys
             _log.error("signing key not rotated", key=name, error=type(error).__name__)

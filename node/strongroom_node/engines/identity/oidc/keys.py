@@ -1,4 +1,4 @@
-"""`oidc/key`: the named keys that sign."""
+"""`oidc/key`: the named signing keys."""
 
 from typing import Any, Final
 
@@ -20,15 +20,15 @@ from strongroom_node.sdk.response import Response
 _SETTINGS: Final = ("algorithm", "allowed_client_ids", "rotation_period", "verification_ttl")
 ROTATION_SECONDS_MIN: Final = 60
 VERIFICATIONS_MAX: Final = 10
-"""How many rotation periods a token may count: as many old keys are published."""
+"""Maximum `verification_ttl` in rotation periods, which bounds the number of published retired keys."""
 
 _DEFAULTS: Final = keyring.default_key(SigningKey(public={}), SigningKey(public={}), 0)
 _SHOWN: Final = Records(KEYS.folder, NamedKey, built_in={DEFAULT: _DEFAULTS}, on_change=follow_key, **IN_STORE)
-"""The keys as clients see them: the default one is there before it is made."""
+"""The keys as the API presents them: the default key appears even before it is generated."""
 
 
 def _settings(request: Request, before: NamedKey | None) -> dict[str, Any]:
-    """The settings that a write leads to. Raises BadRequest."""
+    """Return the key's settings after this write. Raise BadRequest if they are invalid."""
     old = before or _DEFAULTS
     found: dict[str, Any] = {
         "algorithm": request.fields.get("algorithm", old.algorithm),
@@ -48,7 +48,7 @@ def _settings(request: Request, before: NamedKey | None) -> dict[str, Any]:
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
-    """Make a key, or change its settings. With another algorithm it signs by new keys at once."""
+    """Create a key or update its settings. Changing the algorithm replaces the key pairs immediately."""
     name = request.fields["name"]
     await keyring.ensure_default(engine, name)
     before = KEYS.get(engine.store.oidc, name)
@@ -74,12 +74,12 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 def _describe(key: NamedKey) -> dict[str, Any]:
-    """A key's settings; never a private key."""
+    """Return a key's settings, without any private key."""
     return {label: getattr(key, label) for label in _SETTINGS}
 
 
 async def rotate(engine: IdentityEngine, request: Request) -> Response | None:
-    """Let the following key pair sign from now on."""
+    """Rotate a key, so that its next key pair signs from now on."""
     ttl = request.fields.get("verification_ttl")
     name = request.fields["name"]
     await keyring.ensure_default(engine, name)

@@ -1,4 +1,4 @@
-"""`oidc/provider`: OpenID providers, as operators make them and as clients find them."""
+"""`oidc/provider`: management and discovery of OIDC providers."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -21,17 +21,17 @@ from strongroom_node.sdk.response import Response, listing, plain
 
 
 def provider_of(engine: IdentityEngine, name: str) -> Provider | None:
-    """A provider by its name."""
+    """Return the provider with this name, or None."""
     return PROVIDERS.get(engine.store.oidc, name)
 
 
 def issuer(engine: IdentityEngine, name: str, provider: Provider) -> str:
-    """Who a provider's tokens say made them."""
+    """Return a provider's issuer URL."""
     return issuer_of(engine, provider.issuer, f"/provider/{name}")
 
 
 def _changed(before: Provider | None, request: Request) -> Provider:
-    """The provider with the fields that are given. Raises BadRequest."""
+    """Return the provider updated with the request's fields. Raise BadRequest for an invalid issuer."""
     provider = updated(before or Provider(), request)
     return Provider(
         issuer=checked_issuer(provider.issuer),
@@ -41,14 +41,14 @@ def _changed(before: Provider | None, request: Request) -> Provider:
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
-    """Make a provider, or change the fields that are given."""
+    """Create a provider, or update the provided fields."""
     after = await PROVIDERS.change(engine, request, _changed)
     warnings = [*([ISSUER_SET] if request.get("issuer") else []), *_shared_claims(engine, after)]
     return Response(warnings=warnings) if warnings else None
 
 
 def _shared_claims(engine: IdentityEngine, provider: Provider) -> Iterator[str]:
-    """A warning for each claim that more than one scope makes: no login may ask for both."""
+    """Yield a warning for each claim that several scopes produce. A login cannot request such scopes together."""
     makers: dict[str, str] = {}
     for name in provider.scopes_supported:
         scope = SCOPES.get(engine.store.oidc, name)
@@ -63,13 +63,13 @@ def _describe(engine: IdentityEngine, name: str, provider: Provider) -> dict[str
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
-    """A provider's settings."""
+    """Read a provider's settings."""
     provider = PROVIDERS.find(engine, request)
     return None if provider is None else Response(data=_describe(engine, request.fields["name"], provider))
 
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:
-    """Names of providers with their settings; with `allowed_client_id` those that this client may use."""
+    """List providers with their settings. With `allowed_client_id`, list only those that this client may use."""
     client_id = request.get("allowed_client_id", "")
     found = ((name, provider_of(engine, name)) for name in PROVIDERS.names(engine.store.oidc, *request.page))
     shown = {
@@ -80,7 +80,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     return listing(list(shown), shown)
 
 
-# --- what clients ask for
+# --- discovery endpoints for clients
 
 
 def _found(engine: IdentityEngine, request: Request) -> tuple[str, Provider]:
@@ -92,7 +92,7 @@ def _found(engine: IdentityEngine, request: Request) -> tuple[str, Provider]:
 
 
 async def discovery(engine: IdentityEngine, request: Request) -> Response | None:
-    """What a client has to know of a provider (OpenID Connect Discovery 1.0, section 3)."""
+    """Return a provider's discovery document (OpenID Connect Discovery 1.0, section 3)."""
     name, provider = _found(engine, request)
     made_by = issuer(engine, name, provider)
     page = made_by.replace("/v1/", "/ui/vault/", 1)
@@ -118,7 +118,7 @@ async def discovery(engine: IdentityEngine, request: Request) -> Response | None
 
 
 async def public_keys(engine: IdentityEngine, request: Request) -> Response | None:
-    """The public keys of the clients that may use a provider."""
+    """Return the JWKS with the public keys of all clients that may use a provider."""
     _, provider = _found(engine, request)
     clients = CLIENTS.all(engine.store.oidc).values()
     used = {client.key for client in clients if provider.allows(client.client_id)}

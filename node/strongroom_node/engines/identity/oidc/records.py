@@ -9,30 +9,30 @@ ANY: Final = "*"
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One record. Nothing here prints what it holds."""
+    """Base class of the OIDC records. Their repr never includes their contents."""
 
     def __repr__(self) -> str:
-        """The type alone."""
+        """Show only the type."""
         return f"<{type(self).__name__}>"
 
 
 class Config(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """Who identity tokens say made them; empty for the active node's address."""
+    """The identity token configuration. An empty `issuer` selects the active node's address."""
 
     issuer: str = ""
 
 
 class SigningKey(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """One key pair: `private` is PKCS#8, empty once it signs no more; `public` a JWK with `kid`, `alg` and `use`."""
+    """A key pair. `private` is PKCS#8, and empty once retired. `public` is a JWK with `kid`, `alg` and `use`."""
 
     public: dict[str, str]
     private: bytes = b""
     ends: int = 0
-    """When nothing that it signed counts any more; 0 while it signs or will."""
+    """When a retired key stops verifying tokens; 0 for the current and the next key."""
 
 
 class NamedKey(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """A key that rotates. `following` signs after the next rotation, and is published before."""
+    """A rotating key. `following` signs after the next rotation, and is published in advance."""
 
     algorithm: str
     allowed_client_ids: tuple[str, ...]
@@ -45,16 +45,16 @@ class NamedKey(Record, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def due(self) -> int:
-        """When it rotates by itself."""
+        """Return the time of the next automatic rotation."""
         return self.rotated + self.rotation_period
 
     def allows(self, client_id: str) -> bool:
-        """True if it signs for a client."""
+        """Return whether the key may sign tokens for this client."""
         return client_id in self.allowed_client_ids or ANY in self.allowed_client_ids
 
 
 class Role(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """What identity tokens of a role say, and for how long."""
+    """An identity token role: the signing key, audience, claims template and TTL."""
 
     key: str
     client_id: str
@@ -63,21 +63,21 @@ class Role(Record, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Scope(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """Claims that clients may ask for."""
+    """A set of claims that clients may request."""
 
     template: str = ""
     description: str = ""
 
 
 class Assignment(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """Who may log in at a client."""
+    """The entities and groups that may log in to a client."""
 
     entity_ids: tuple[str, ...] = ()
     group_ids: tuple[str, ...] = ()
 
 
 class Client(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """A program that users log in at. A public one has no secret."""
+    """An application that users log in to. A public client has no secret."""
 
     client_id: str
     client_secret: str = ""
@@ -90,19 +90,19 @@ class Client(Record, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Provider(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """An OpenID provider: who may use it, and which scopes it knows."""
+    """An OIDC provider: its allowed clients and supported scopes."""
 
     issuer: str = ""
     allowed_client_ids: tuple[str, ...] = ()
     scopes_supported: tuple[str, ...] = ()
 
     def allows(self, client_id: str) -> bool:
-        """True if a client may use it."""
+        """Return whether this client may use the provider."""
         return client_id in self.allowed_client_ids or ANY in self.allowed_client_ids
 
 
 class Grant(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """What a user allowed a client: a code stands for it, and then an access token."""
+    """A user's authorization of a client, represented first by a code and then by an access token."""
 
     provider: str
     client: str

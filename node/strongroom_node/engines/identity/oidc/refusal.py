@@ -1,17 +1,17 @@
-"""Errors in the words of OAuth 2.0 (RFC 6749), for answers that have no envelope."""
+"""OAuth 2.0 error responses (RFC 6749), which do not use Vault's response envelope."""
 
 from strongroom_node.sdk.response import Response, plain
 
 
 class Refusal(Exception):
-    """A request that was refused, with the code that clients look at and a sentence for people."""
+    """A rejected request, with an OAuth error code for clients and a human-readable description."""
 
     def __init__(self, error: str, description: str, status: int = 400) -> None:
         super().__init__(error, description)
         self.error, self.description, self.status = error, description, status
 
     def answer(self, state: str | None = None, authenticate: str = "") -> Response:
-        """The answer; `authenticate` is the scheme that a 401 asks for."""
+        """Build the error response. For a 401, `authenticate` is the value of the WWW-Authenticate header."""
         body = {"error": self.error, "error_description": self.description}
         if state is not None:
             body["state"] = state
@@ -19,5 +19,5 @@ class Refusal(Exception):
 
 
 def invalid(description: str) -> Refusal:
-    """A request that cannot be right."""
+    """Return an `invalid_request` error."""
     return Refusal("invalid_request", description)

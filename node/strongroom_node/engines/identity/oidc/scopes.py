@@ -1,4 +1,4 @@
-"""`oidc/scope`: claims that clients may ask for."""
+"""`oidc/scope`: sets of claims that clients may request."""
 
 import re
 from typing import Final
@@ -18,7 +18,7 @@ _SCOPE_NAME: Final = re.compile(r"[\x21\x23-\x5b\x5d-\x7e]+")
 
 
 def _changed(before: Scope | None, request: Request) -> Scope:
-    """The scope with the fields that are given. Raises BadRequest."""
+    """Return the scope updated with the request's fields. Raise BadRequest for an invalid name or template."""
     name, before = request.fields["name"], before or Scope()
     if name == OPENID:
         raise BadRequest('the "openid" scope name is reserved')

@@ -1,4 +1,4 @@
-"""Keys that sign tokens (JWS, RFC 7515), and the signatures."""
+"""Generate signing keys, and sign and verify tokens (JWS, RFC 7515)."""
 
 import hashlib
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from strongroom_node.engines.identity.oidc.records import SigningKey
 from strongroom_storage.crypto.entropy import random_uuid
 
 if TYPE_CHECKING:
-    from joserfc._rfc7515.model import JWSAlgModel  # the library names this type nowhere else
+    from joserfc._rfc7515.model import JWSAlgModel  # the library has no public name for this type
 
 Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 
@@ -30,18 +30,21 @@ ALGORITHMS: Final = tuple(_MAKERS)
 _CLASSES: Final[dict[str, type[Key]]] = {"RS": RSAKey, "ES": ECKey, "Ed": OKPKey}
 
 TOKEN_BYTES_MAX: Final = 64 << 10
-"""A token with two thousand groups stays below; many servers refuse headers that are longer."""
+"""Large enough for a token with two thousand groups. Many servers reject longer headers."""
 
 
 class TokenInvalid(ValueError):
-    """The signature is not of this key, or the text is no token."""
+    """The token is malformed or fails validation."""
 
 
 class _Registry(JWSRegistry):
     max_payload_length = TOKEN_BYTES_MAX
 
     def get_alg(self, name: str) -> "JWSAlgModel":
-        """Without the library's remark that RFC 9864 gives EdDSA another name: Vault's clients know the old one."""
+        """Return an allowed algorithm, without the library's warning that RFC 9864 renames EdDSA.
+
+        Vault's clients expect the old name.
+        """
         if name not in (self.allowed or ()):
             raise UnsupportedAlgorithmError
         return self.algorithms[name]
@@ -51,8 +54,8 @@ _READING: Final = _Registry()
 
 
 def generate(algorithm: str) -> SigningKey:
-    """A new key pair. With RSA it takes 50 ms and more."""
-    private: Any = _MAKERS[algorithm]()  # of the kind that its class takes
+    """Generate a key pair. RSA takes 50 ms or more."""
+    private: Any = _MAKERS[algorithm]()  # its type matches the key class chosen below
     packed = private.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -62,23 +65,24 @@ def generate(algorithm: str) -> SigningKey:
 
 
 def load(key: SigningKey) -> Key:
-    """The private key, ready to sign.
+    """Load a private key for signing.
 
-    It is ours, so nobody tests whether its primes are primes: that holds up every other thread for 70 ms and more.
+    RSA key validation is skipped, because the cluster generated the key and the primality tests block all other threads
+    for 70 ms or more.
     """
     private: Any = serialization.load_der_private_key(key.private, None, unsafe_skip_rsa_key_validation=True)
     return _CLASSES[key.public["alg"][:2]].import_key(private, {"alg": key.public["alg"]})
 
 
 def sign(key: Key, public: dict[str, str], claims: dict[str, Any]) -> str:
-    """A token. With RSA it takes a millisecond."""
+    """Sign the claims as a JWT. RSA takes about a millisecond."""
     algorithm = public["alg"]
     registry = _Registry(algorithms=[algorithm])
     return jwt.encode({"alg": algorithm, "kid": public["kid"]}, claims, key, registry=registry, default_type=None)
 
 
 def key_id(text: str) -> str:
-    """Which key a token says that it is signed by. Raises TokenInvalid."""
+    """Return a token's unverified key ID (`kid`). Raise TokenInvalid if the token is malformed."""
     try:
         header = jws.extract_compact(text.encode(), registry=_READING).headers()
         return str(header.get("kid", ""))
@@ -87,7 +91,7 @@ def key_id(text: str) -> str:
 
 
 def verify(public: dict[str, str], text: str) -> dict[str, Any]:
-    """What a token says, if this key signed it with its own algorithm. Raises TokenInvalid."""
+    """Return a token's claims. Raise TokenInvalid unless this key signed it with the key's own algorithm."""
     algorithm = public["alg"]
     try:
         key = _CLASSES[algorithm[:2]].import_key(dict(public))
@@ -97,7 +101,7 @@ def verify(public: dict[str, str], text: str) -> dict[str, Any]:
 
 
 def half_hash(text: str, algorithm: str) -> bytes:
-    """The left half of a hash (`at_hash` and `c_hash`; OpenID Connect Core 1.0, section 3.1.3.6)."""
+    """Return the left half of a hash, for `at_hash` and `c_hash` (OpenID Connect Core 1.0, section 3.1.3.6)."""
     name = "sha512" if algorithm == "EdDSA" else f"sha{algorithm[2:]}"
     digest = hashlib.new(name, text.encode()).digest()
     return digest[: len(digest) // 2]

@@ -1,4 +1,4 @@
-"""The kinds of records below `oidc/`, and what they demand of each other."""
+"""The record types under `oidc/`, and the referential integrity checks between them."""
 
 from collections.abc import Iterable
 from operator import attrgetter
@@ -19,20 +19,20 @@ from strongroom_node.sdk.records import Records
 from strongroom_storage.transaction import Transaction
 
 DEFAULT: Final = "default"
-"""A key, which is made when something refers to it, and a provider for all clients; both are always there."""
+"""Name of the built-in key, which is generated on first use, and of the built-in provider that allows all clients."""
 ALLOW_ALL: Final = "allow_all"
-"""The assignment of everybody, which is always there."""
+"""The built-in assignment that includes every entity."""
 OPENID: Final = "openid"
-"""The scope that makes a request one for a login; it has no claims of its own."""
+"""The scope that marks a request as an OIDC authentication request. It has no claims of its own."""
 
 DUE: Final = "due/"
-"""`due/<seconds, 16 hexadecimal digits>/<name>`: when keys rotate by themselves, ordered by time."""
+"""`due/<seconds, 16 hexadecimal digits>/<name>`: the time-ordered index of automatic key rotations."""
 CLIENT_IDS: Final = "client-id/"
-"""Names of clients by their ids."""
+"""Index from client ID to client name."""
 
 
 def follow_key(tx: Transaction, name: str, before: NamedKey | None, after: NamedKey | None) -> None:
-    """Move a key's place in the index of what is due. Raises BadRequest if its users forbid the change."""
+    """Update a key's entry in the rotation index. Raise BadRequest if the change would break a role or client."""
     if after is None:
         if name == DEFAULT:
             raise BadRequest(f'deletion of key "{name}" not allowed')
@@ -56,7 +56,7 @@ def _due_path(at: int, name: str) -> str:
 
 
 def references(tx: Transaction, name: str) -> dict[str, dict[str, int]]:
-    """What refers to a key: the names of `roles` and `clients`, each with the seconds that its tokens count."""
+    """Return the `roles` and `clients` that use a key, each by name with its token TTL in seconds."""
     roles, clients = ROLES.all(tx), CLIENTS.all(tx)
     return {
         "roles": {role: found.ttl for role, found in roles.items() if found.key == name},
@@ -97,7 +97,7 @@ def _check_assignment(tx: Transaction, name: str, _before: Assignment | None, af
 
 
 def _follow_client(tx: Transaction, name: str, before: Client | None, after: Client | None) -> None:
-    """Keep a client's name under its id. Raises BadRequest if it refers to what is not there."""
+    """Update the client ID index. Raise BadRequest for an unknown assignment or key, or too long an ID token TTL."""
     if after is None:
         if before is not None:
             tx.delete(CLIENT_IDS + before.client_id)
@@ -114,7 +114,7 @@ def _follow_client(tx: Transaction, name: str, before: Client | None, after: Cli
 
 
 def _check_provider(tx: Transaction, name: str, _before: Provider | None, after: Provider | None) -> None:
-    """Raise BadRequest unless all scopes are there."""
+    """Raise BadRequest if a provider lists an unknown scope, or if the default provider would be deleted."""
     if after is None:
         if name == DEFAULT:
             raise BadRequest(f'deletion of OIDC provider "{name}" not allowed')
@@ -125,7 +125,7 @@ def _check_provider(tx: Transaction, name: str, _before: Provider | None, after:
 
 
 IN_STORE: Final[dict[str, Any]] = {"key": str, "view": attrgetter("store.oidc")}
-"""Any name will do, and records are not in the mount's own folder."""
+"""Shared `Records` options: any name is valid, and records are in the identity store rather than in the mount."""
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()}, **IN_STORE)
 KEYS: Final = Records("key/", NamedKey, on_change=follow_key, **IN_STORE)

@@ -17,7 +17,7 @@ RESERVED: Final = (
     *("iat", "aud", "exp", "iss", "sub", "namespace"),
     *("nonce", "auth_time", "at_hash", "c_hash"),
 )
-"""Claims that say who a token is from, for and about: no template may."""
+"""Standard claims, such as the issuer, audience and subject, which a template must not set."""
 
 _PLACEHOLDER: Final = re.compile(r"\{\{([^{}]*)\}\}")
 _TEXT: Final = re.compile(
@@ -29,7 +29,7 @@ _NOBODY: Final = IdentityContext(id="", name="")
 
 
 def decoded(template: str) -> str:
-    """The template itself, which callers may send in base64."""
+    """Return the template, decoding it first if the caller sent it in base64."""
     if "{" in template or not template:
         return template
     try:
@@ -39,7 +39,7 @@ def decoded(template: str) -> str:
 
 
 def check(template: str) -> tuple[str, ...]:
-    """Names of the claims that a template makes. Raises BadRequest if it cannot make any."""
+    """Validate a template and return the names of its claims. Raise BadRequest if it is invalid."""
     if len(template) > TEMPLATE_CHARACTERS_MAX:
         raise BadRequest(f"a template has at most {TEMPLATE_CHARACTERS_MAX} characters")
     claims = fill(template, _NOBODY, 0)
@@ -50,9 +50,9 @@ def check(template: str) -> tuple[str, ...]:
 
 
 def fill(template: str, identity: IdentityContext, now: int) -> dict[str, Any]:
-    """The claims for one caller. Raises BadRequest if the template is wrong, whoever the caller is.
+    """Render a template's claims for one caller. Raise BadRequest if the template is invalid, whoever the caller is.
 
-    Values are put in as JSON, so that no name ends a text and begins another claim.
+    Values are inserted as JSON, so that a name cannot close a string and inject another claim.
     """
     if not template:
         return {}
@@ -64,7 +64,7 @@ def fill(template: str, identity: IdentityContext, now: int) -> dict[str, Any]:
 
 
 def _value(selector: str, identity: IdentityContext, now: int) -> Any:
-    """What a placeholder stands for; empty if the caller has none."""
+    """Return the value of a placeholder, or an empty value if the caller has none."""
     if selector == "identity.entity.metadata":
         return dict(identity.metadata)
     if selector in {"identity.entity.groups.ids", "identity.entity.groups.names"}:

@@ -1,4 +1,4 @@
-"""Identity tokens: what the holder of one of our tokens can show to others."""
+"""Identity tokens: signed JWTs with which a caller proves its identity to third parties."""
 
 from typing import Any, Final
 
@@ -34,14 +34,14 @@ async def write_config(engine: IdentityEngine, request: Request) -> Response | N
 
 
 async def write_role(engine: IdentityEngine, request: Request) -> Response | None:
-    """Make a role, or change the fields that are given."""
+    """Create a role, or update the provided fields."""
     await keyring.ensure_default(engine, _changed_role(ROLES.find(engine, request), request).key)
     await ROLES.change(engine, request, _changed_role)
     return None
 
 
 def _changed_role(before: Role | None, request: Request) -> Role:
-    """The role with the fields that are given. Raises BadRequest."""
+    """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Role(key="", client_id=random_base62(_CLIENT_ID_CHARACTERS))
     role = updated(
         before,
@@ -60,7 +60,7 @@ def _changed_role(before: Role | None, request: Request) -> Role:
 
 
 async def make(engine: IdentityEngine, request: Request) -> Response | None:
-    """A signed token that tells who the caller is."""
+    """Issue a signed identity token for the caller's entity."""
     entity_id = "" if request.auth is None else request.auth.entity_id
     identity = engine.store.template_context(entity_id) if entity_id else None
     if identity is None:
@@ -89,7 +89,7 @@ async def make(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def introspect(engine: IdentityEngine, request: Request) -> Response | None:
-    """Whether a token counts: by signature, time, issuer, audience and entity."""
+    """Report whether a token is active, after checking its signature, expiry, issuer, audience and entity."""
     try:
         _check(engine, str(request.get("token", "")), str(request.get("client_id", "")))
     except TokenInvalid as error:
@@ -110,7 +110,7 @@ def _check(engine: IdentityEngine, text: str, client_id: str) -> None:
 
 
 def _claims(engine: IdentityEngine, text: str) -> dict[str, Any]:
-    """What a token says that one of our keys signed."""
+    """Return a token's claims. Raise TokenInvalid unless one of the published keys signed it."""
     if len(text) > 2 * TOKEN_BYTES_MAX:
         raise TokenInvalid("the token is too long")
     named = key_id(text)
@@ -125,11 +125,11 @@ def _public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
     return [public for name in KEYS.names(engine.store.oidc) for public in keyring.ring(engine, name).public(now)]
 
 
-# --- what others need to check tokens
+# --- endpoints for verifying tokens
 
 
 async def discovery(engine: IdentityEngine, _request: Request) -> Response | None:
-    """Where the keys are."""
+    """Return the discovery document, which points to the public keys."""
     issuer = _issuer(engine)
     return plain(
         {
@@ -143,7 +143,7 @@ async def discovery(engine: IdentityEngine, _request: Request) -> Response | Non
 
 
 async def public_keys(engine: IdentityEngine, _request: Request) -> Response | None:
-    """The public keys (RFC 7517, section 5)."""
+    """Return the public keys as a JWK set (RFC 7517, section 5)."""
     return plain({"keys": _public_keys(engine)})
 
 
