@@ -60,7 +60,7 @@ async def read_by_name(engine: IdentityEngine, request: Request) -> Response | N
     return None if entity is None else Response(data=describe(engine, entity))
 
 
-def _changes(request: Request) -> dict[str, Any]:
+def _parse_changes(request: Request) -> dict[str, Any]:
     changes: dict[str, Any] = {}
     if request.get("name"):
         changes["name"] = checked_name(request.fields["name"])
@@ -73,11 +73,11 @@ def _changes(request: Request) -> dict[str, Any]:
     return changes
 
 
-async def _write(
+async def _write_entity(
     engine: IdentityEngine, request: Request, find: Callable[[Transaction], Entity | None]
 ) -> Response | None:
     """Update the entity that `find` returns, or create one. Only a creation returns a response body."""
-    changes, now = _changes(request), engine.store.now()
+    changes, now = _parse_changes(request), engine.store.now()
     with engine.store.view.transaction() as tx:
         before = find(tx)
         base = before or entities.new(tx, now, changes.get("name", ""))
@@ -91,23 +91,23 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
     def find(tx: Transaction) -> Entity | None:
         if request.get("id"):
-            return _present(tx, request.fields["id"])
+            return _require_entity(tx, request.fields["id"])
         return entities.by_name(tx, request.fields["name"]) if request.get("name") else None
 
-    return await _write(engine, request, find)
+    return await _write_entity(engine, request, find)
 
 
 async def write_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Update an entity by ID. Raise BadRequest if it does not exist."""
-    return await _write(engine, request, lambda tx: _present(tx, request.fields["id"]))
+    return await _write_entity(engine, request, lambda tx: _require_entity(tx, request.fields["id"]))
 
 
 async def write_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Create or update the entity with this name."""
-    return await _write(engine, request, lambda tx: entities.by_name(tx, request.fields["name"]))
+    return await _write_entity(engine, request, lambda tx: entities.by_name(tx, request.fields["name"]))
 
 
-def _present(tx: Transaction, entity_id: str) -> Entity:
+def _require_entity(tx: Transaction, entity_id: str) -> Entity:
     entity = entities.get(tx, entity_id)
     if entity is None:
         raise BadRequest("entity not found from ID")
@@ -116,7 +116,7 @@ def _present(tx: Transaction, entity_id: str) -> Entity:
 
 async def delete_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete an entity by ID."""
-    await _delete(engine, [request.fields["id"]])
+    await _delete_entities(engine, [request.fields["id"]])
     return None
 
 
@@ -124,7 +124,7 @@ async def delete_by_name(engine: IdentityEngine, request: Request) -> Response |
     """Delete an entity by name."""
     entity = engine.store.entity_by_name(request.fields["name"])
     if entity is not None:
-        await _delete(engine, [entity.id])
+        await _delete_entities(engine, [entity.id])
     return None
 
 
@@ -134,11 +134,11 @@ async def delete_batch(engine: IdentityEngine, request: Request) -> Response | N
     if not ids:
         raise BadRequest("missing entity ids to delete")
     for start in range(0, len(ids), _BATCH):
-        await _delete(engine, ids[start : start + _BATCH])
+        await _delete_entities(engine, ids[start : start + _BATCH])
     return None
 
 
-async def _delete(engine: IdentityEngine, ids: list[str]) -> None:
+async def _delete_entities(engine: IdentityEngine, ids: list[str]) -> None:
     with engine.store.view.transaction() as tx:
         for entity_id in ids:
             entity = entities.get(tx, entity_id)

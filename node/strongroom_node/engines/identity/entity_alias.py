@@ -24,11 +24,11 @@ _INCOMPLETE: Final = "'id' or 'mount_accessor' and 'name' must be provided"
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an entity alias by ID."""
-    alias = _alias(engine.store.by_alias_id(request.fields["id"]), request.fields["id"])
+    alias = _find_alias(engine.store.by_alias_id(request.fields["id"]), request.fields["id"])
     return None if alias is None else Response(data={**describe_alias(engine, alias), "namespace_id": "root"})
 
 
-def _alias(entity: Entity | None, alias_id: str) -> Alias | None:
+def _find_alias(entity: Entity | None, alias_id: str) -> Alias | None:
     return None if entity is None else next((alias for alias in entity.aliases if alias.id == alias_id), None)
 
 
@@ -41,11 +41,11 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     mount = engine.auth_mount(accessor) if accessor else None
     now = engine.store.now()
     with engine.store.view.transaction() as tx:
-        holder = _holder(tx, alias_id, accessor, name)
+        holder = _find_current_owner(tx, alias_id, accessor, name)
         found = None
         if holder is not None:
-            found = _alias(holder, alias_id) if alias_id else holder.alias_of(accessor)
-        target = _target(tx, request, holder, now)
+            found = _find_alias(holder, alias_id) if alias_id else holder.alias_of(accessor)
+        target = _resolve_target_entity(tx, request, holder, now)
         if found is None:
             if mount is None:
                 raise BadRequest("invalid alias ID")
@@ -65,7 +65,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     return Response(data={"canonical_id": target.id, "id": found.id})
 
 
-def _holder(tx: Transaction, alias_id: str, accessor: str, name: str) -> Entity | None:
+def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Entity | None:
     """Return the entity that currently has the alias. Raise BadRequest for an unknown alias ID."""
     if not alias_id:
         return entities.by_alias(tx, accessor, name)
@@ -76,7 +76,7 @@ def _holder(tx: Transaction, alias_id: str, accessor: str, name: str) -> Entity 
     return holder
 
 
-def _target(tx: Transaction, request: Request, holder: Entity | None, now: int) -> Entity:
+def _resolve_target_entity(tx: Transaction, request: Request, holder: Entity | None, now: int) -> Entity:
     """Return the entity to attach the alias to: the requested one, else its current owner, else a new one."""
     wanted = request.get("canonical_id") or request.get("entity_id")
     if wanted:
@@ -114,7 +114,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     )
     info = {}
     for alias_id in ids:
-        alias = _alias(engine.store.by_alias_id(alias_id), alias_id)
+        alias = _find_alias(engine.store.by_alias_id(alias_id), alias_id)
         if alias is not None:
             shown = describe_alias(engine, alias)
             info[alias_id] = {key: shown[key] for key in told}
@@ -135,7 +135,7 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _paths(prefix: str) -> tuple[Path, ...]:
+def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
     return (
         Path(prefix, fields=_FIELDS, update=write, help="Make or change an entity alias."),
         Path(f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by id."),
@@ -150,4 +150,4 @@ def _paths(prefix: str) -> tuple[Path, ...]:
     )
 
 
-PATHS = (*_paths("entity-alias"), *_paths("alias"))
+PATHS = (*_declare_alias_paths("entity-alias"), *_declare_alias_paths("alias"))

@@ -82,7 +82,7 @@ async def read_by_name(engine: IdentityEngine, request: Request) -> Response | N
     return None if group is None else Response(data=describe(engine, group))
 
 
-def _changes(request: Request) -> dict[str, Any]:
+def _parse_changes(request: Request) -> dict[str, Any]:
     changes: dict[str, Any] = {}
     if request.get("name"):
         changes["name"] = checked_name(request.fields["name"])
@@ -97,7 +97,7 @@ def _changes(request: Request) -> dict[str, Any]:
     return changes
 
 
-def _type_of(request: Request, before: Group | None) -> str:
+def _resolve_group_type(request: Request, before: Group | None) -> str:
     kind = str(request.get("type", "") or ("internal" if before is None else before.type))
     if kind not in {"internal", "external"}:
         raise BadRequest(f'invalid group type "{kind[:64]}"')
@@ -110,30 +110,30 @@ def _type_of(request: Request, before: Group | None) -> str:
     return kind
 
 
-async def _write(
+async def _write_group(
     engine: IdentityEngine, request: Request, find: Callable[[Transaction], Group | None]
 ) -> Response | None:
     """Update the group that `find` returns, or create one. Only a creation returns a response body."""
-    changes, now = _changes(request), engine.store.now()
+    changes, now = _parse_changes(request), engine.store.now()
     members: list[groups.Change] = []
     await _require_entities(engine, request.get("member_entity_ids", []))
     with engine.store.view.transaction() as tx:
         before = find(tx)
-        kind = _type_of(request, before)
+        kind = _resolve_group_type(request, before)
         base = before or groups.new(tx, now, changes.get("name", ""), kind)
         groups.put(tx, before, msgspec.structs.replace(base, **changes, updated=now))
         if kind == "internal":
-            _set_groups(tx, request, base.id)
+            _set_member_groups(tx, request, base.id)
         if request.has("member_entity_ids"):
             members = groups.member_changes(tx, base.id, request.fields["member_entity_ids"])
             if members and kind == "external":  # an empty list would remove the auth method's members
                 raise BadRequest(_EXTERNAL_MEMBERS)
             groups.change_members(tx, base.id, members[:_MEMBERS_STEP])
-        written = _present(tx, base.id).modify_index
+        written = _require_group(tx, base.id).modify_index
     await tx.commit()
     for start in range(_MEMBERS_STEP, len(members), _MEMBERS_STEP):
         with engine.store.view.transaction() as tx:
-            if _present(tx, base.id).modify_index != written:
+            if _require_group(tx, base.id).modify_index != written:
                 raise BadRequest("the group was changed meanwhile; look at it and try again")
             groups.change_members(tx, base.id, members[start : start + _MEMBERS_STEP])
         await tx.commit()
@@ -149,7 +149,7 @@ async def _require_entities(engine: IdentityEngine, members: Sequence[str]) -> N
         await asyncio.sleep(0)
 
 
-def _set_groups(tx: Transaction, request: Request, group_id: str) -> None:
+def _set_member_groups(tx: Transaction, request: Request, group_id: str) -> None:
     if request.has("member_group_ids"):
         children = request.fields["member_group_ids"]
         for child in children:
@@ -163,23 +163,23 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
     def find(tx: Transaction) -> Group | None:
         if request.get("id"):
-            return _present(tx, request.fields["id"])
+            return _require_group(tx, request.fields["id"])
         return groups.by_name(tx, request.fields["name"]) if request.get("name") else None
 
-    return await _write(engine, request, find)
+    return await _write_group(engine, request, find)
 
 
 async def write_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Update a group by ID. Raise BadRequest if it does not exist."""
-    return await _write(engine, request, lambda tx: _present(tx, request.fields["id"]))
+    return await _write_group(engine, request, lambda tx: _require_group(tx, request.fields["id"]))
 
 
 async def write_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Create or update the group with this name."""
-    return await _write(engine, request, lambda tx: groups.by_name(tx, request.fields["name"]))
+    return await _write_group(engine, request, lambda tx: groups.by_name(tx, request.fields["name"]))
 
 
-def _present(tx: Transaction, group_id: str) -> Group:
+def _require_group(tx: Transaction, group_id: str) -> Group:
     group = groups.get(tx, group_id)
     if group is None:
         raise BadRequest("invalid group ID")
@@ -188,7 +188,7 @@ def _present(tx: Transaction, group_id: str) -> Group:
 
 async def delete_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete a group by ID."""
-    await _delete(engine, request.fields["id"])
+    await _delete_group(engine, request.fields["id"])
     return None
 
 
@@ -196,11 +196,11 @@ async def delete_by_name(engine: IdentityEngine, request: Request) -> Response |
     """Delete a group by name."""
     group = engine.store.group_by_name(request.fields["name"])
     if group is not None:
-        await _delete(engine, group.id)
+        await _delete_group(engine, group.id)
     return None
 
 
-async def _delete(engine: IdentityEngine, group_id: str) -> None:
+async def _delete_group(engine: IdentityEngine, group_id: str) -> None:
     more = True
     while more:
         with engine.store.view.transaction() as tx:

@@ -33,8 +33,8 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         raise BadRequest("missing mount_accessor")
     mount = engine.auth_mount(accessor) if accessor else None
     with engine.store.view.transaction() as tx:
-        holder = _holder(tx, alias_id, accessor, name)
-        target = _target(tx, request, holder, now)
+        holder = _find_current_owner(tx, alias_id, accessor, name)
+        target = _resolve_target_group(tx, request, holder, now)
         if target.type != "external":
             raise BadRequest("alias can't be set on an internal group")
         alias = None if holder is None else holder.alias
@@ -55,7 +55,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     return Response(data={"canonical_id": target.id, "id": alias.id})
 
 
-def _holder(tx: Transaction, alias_id: str, accessor: str, name: str) -> Group | None:
+def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Group | None:
     """Return the group that currently has the alias. Raise BadRequest for an unknown alias ID."""
     if not alias_id:
         found = tx.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.name_key(name)}")
@@ -67,7 +67,7 @@ def _holder(tx: Transaction, alias_id: str, accessor: str, name: str) -> Group |
     return holder
 
 
-def _target(tx: Transaction, request: Request, holder: Group | None, now: int) -> Group:
+def _resolve_target_group(tx: Transaction, request: Request, holder: Group | None, now: int) -> Group:
     """Return the group to attach the alias to: the requested one, else its current owner, else a new external one."""
     wanted = request.get("canonical_id")
     if wanted:

@@ -14,7 +14,7 @@ _CHARACTERS_MAX: Final = 4096
 """Longer than any name, ID or accessor. Normalizing a name takes 0.2 us per character."""
 
 
-def _query(request: Request) -> tuple[str, str, str]:
+def _parse_query(request: Request) -> tuple[str, str, str]:
     """Return the lookup criterion and its one or two values. Raise BadRequest unless there is exactly one criterion."""
     ways = [(way, str(request.get(way)), "") for way in ("id", "name", "alias_id") if request.get(way)]
     alias_name, accessor = str(request.get("alias_name", "")), str(request.get("alias_mount_accessor", ""))
@@ -34,7 +34,7 @@ def _query(request: Request) -> tuple[str, str, str]:
 async def lookup_entity(engine: IdentityEngine, request: Request) -> Response | None:
     """Return the matching entity, or no response if there is none."""
     store = engine.store
-    match _query(request):
+    match _parse_query(request):
         case "id", wanted, _:
             found = store.entity_itself(wanted)
         case "name", wanted, _:
@@ -49,7 +49,7 @@ async def lookup_entity(engine: IdentityEngine, request: Request) -> Response | 
 async def lookup_group(engine: IdentityEngine, request: Request) -> Response | None:
     """Return the matching group, or no response if there is none."""
     store = engine.store
-    match _query(request):
+    match _parse_query(request):
         case "id", wanted, _:
             found = store.group(wanted)
         case "name", wanted, _:

@@ -27,12 +27,12 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         raise BadRequest("missing method ids")
     if not any(given[name] for name in _WHOM):
         raise BadRequest(f"One of {', '.join(_WHOM)} must be specified")
-    _check(engine, given)
+    _validate_targets(engine, given)
     await engine.store.mfa.put_enforcement(Enforcement(id="", name=checked_name(request.fields["name"]), **given))
     return None
 
 
-def _check(engine: IdentityEngine, given: Mapping[str, tuple[str, ...]]) -> None:
+def _validate_targets(engine: IdentityEngine, given: Mapping[str, tuple[str, ...]]) -> None:
     """Raise BadRequest for an unknown target, because a misspelled one would protect nothing."""
     store = engine.store
     mounts = [engine.mount_of(accessor) for accessor in given["auth_method_accessors"]]

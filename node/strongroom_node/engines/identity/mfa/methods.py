@@ -22,14 +22,14 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def list_all(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
     """List the IDs of all MFA methods, with the settings of each."""
-    return _listed(engine.store.mfa.methods())
+    return _build_listing(engine.store.mfa.methods())
 
 
-def _listed(methods: list[Method]) -> Response | None:
+def _build_listing(methods: list[Method]) -> Response | None:
     return listing([method.id for method in methods], {method.id: method.describe() for method in methods})
 
 
-async def _read(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
+async def _read_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
     """Read a method of one type. Raise BadRequest if the method has a different type."""
     method = engine.store.mfa.method(request.fields["method_id"])
     if method is not None and method.type != kind:
@@ -37,18 +37,18 @@ async def _read(kind: str, engine: IdentityEngine, request: Request) -> Response
     return None if method is None else Response(data=method.describe())
 
 
-async def _list(kind: str, engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- as above
-    return _listed([method for method in engine.store.mfa.methods() if method.type == kind])
+async def _list_methods(kind: str, engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- as above
+    return _build_listing([method for method in engine.store.mfa.methods() if method.type == kind])
 
 
-async def _write(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
+async def _write_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
     """Create a method or replace its settings. Omitted fields get their defaults."""
     name, method_id = checked_name(request.get("method_name", "")), request.get("method_id", "")
     made = await engine.store.mfa.put_method(method_id, name, READERS[kind](request))
     return None if method_id else Response(data={"method_id": made})
 
 
-async def _delete(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
+async def _delete_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
     """Delete a method and all entities' secrets for it."""
     await engine.store.mfa.delete_method(request.fields["method_id"], kind)
     return None
@@ -57,7 +57,7 @@ async def _delete(kind: str, engine: IdentityEngine, request: Request) -> Respon
 _ID: Final = {"method_id": Text("Id of the method.")}
 
 
-def _paths(kind: str) -> tuple[Path, ...]:
+def _declare_method_paths(kind: str) -> tuple[Path, ...]:
     def of(handler: Callable[..., Any]) -> Callable[..., Any]:
         return partial(handler, kind)
 
@@ -65,23 +65,23 @@ def _paths(kind: str) -> tuple[Path, ...]:
         Path(
             f"mfa/method/{kind}",
             fields=FIELDS[kind],
-            update=of(_write),
-            list=of(_list),
+            update=of(_write_method),
+            list=of(_list_methods),
             help=f"Make an MFA method of the type {kind}, or list them.",
         ),
         Path(
             f"mfa/method/{kind}/{{method_id}}",
             fields={**FIELDS[kind], **_ID},
-            read=of(_read),
-            update=of(_write),
-            delete=of(_delete),
+            read=of(_read_method),
+            update=of(_write_method),
+            delete=of(_delete_method),
             help=f"Read, change or remove an MFA method of the type {kind}.",
         ),
     )
 
 
 PATHS = (
-    *(path for kind in READERS for path in _paths(kind)),
+    *(path for kind in READERS for path in _declare_method_paths(kind)),
     Path("mfa/method", list=list_all, help="List all MFA methods."),
     Path("mfa/method/{method_id}", fields=_ID, read=read, help="Read an MFA method."),
 )

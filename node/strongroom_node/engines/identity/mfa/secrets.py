@@ -18,24 +18,24 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 async def generate(engine: IdentityEngine, request: Request) -> Response:
     """Generate a TOTP secret for the caller's own entity."""
-    method = _method(engine, request)
+    method = _require_totp_method(engine, request)
     entity_id = "" if request.auth is None else request.auth.entity_id
     if not entity_id:
         raise BadRequest("missing entityID")
-    return await _generate(engine, method, _entity(engine, entity_id))
+    return await _generate_secret(engine, method, _require_entity(engine, entity_id))
 
 
 async def generate_for(engine: IdentityEngine, request: Request) -> Response:
     """Generate a TOTP secret for any entity."""
-    method = _method(engine, request)
-    return await _generate(engine, method, _entity(engine, request.get("entity_id", "")))
+    method = _require_totp_method(engine, request)
+    return await _generate_secret(engine, method, _require_entity(engine, request.get("entity_id", "")))
 
 
-async def _generate(engine: IdentityEngine, method: Method, entity: Entity) -> Response:
+async def _generate_secret(engine: IdentityEngine, method: Method, entity: Entity) -> Response:
     """Generate a secret unless one exists. Replacing it would let a stolen token take over the second factor."""
     settings, mfa = method.settings, engine.store.mfa
     if mfa.has_secret(method.id, entity.id) or not isinstance(settings, TOTPSettings):
-        return _there_already(method)
+        return _warn_secret_exists(method)
     secret = TOTP(
         secret=random_bytes(settings.key_size),
         period=settings.period,
@@ -50,22 +50,22 @@ async def _generate(engine: IdentityEngine, method: Method, entity: Entity) -> R
         except QRImpossible as error:
             raise BadRequest(f"{error}: change qr_size of the MFA method, 0 is for none") from None
     if not await mfa.add_secret(method.id, entity.id, secret):
-        return _there_already(method)
+        return _warn_secret_exists(method)
     return Response(data={"barcode": encode_base64(barcode), "url": url})
 
 
-def _there_already(method: Method) -> Response:
+def _warn_secret_exists(method: Method) -> Response:
     return Response(warnings=[f'Entity already has a secret for MFA method "{method.name}"'])
 
 
 async def destroy(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete an entity's TOTP secret, so that a new one can be generated."""
-    method = _method(engine, request)
-    await engine.store.mfa.destroy_secret(method.id, _entity(engine, request.get("entity_id", "")).id)
+    method = _require_totp_method(engine, request)
+    await engine.store.mfa.destroy_secret(method.id, _require_entity(engine, request.get("entity_id", "")).id)
     return None
 
 
-def _method(engine: IdentityEngine, request: Request) -> Method:
+def _require_totp_method(engine: IdentityEngine, request: Request) -> Method:
     method_id = request.get("method_id", "")
     if not method_id:
         raise BadRequest("missing method ID")
@@ -77,7 +77,7 @@ def _method(engine: IdentityEngine, request: Request) -> Method:
     return method
 
 
-def _entity(engine: IdentityEngine, entity_id: str) -> Entity:
+def _require_entity(engine: IdentityEngine, entity_id: str) -> Entity:
     entity = engine.store.entity(entity_id)
     if entity is None:
         raise BadRequest("invalid entity ID" if entity_id else "missing entity ID")

@@ -25,7 +25,7 @@ _HOST: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?(?::\d{1,5}
 
 def read_totp(request: Request) -> Settings:
     """Parse TOTP settings. Raise BadRequest for values that authenticator apps cannot use."""
-    issuer = _given(request, "issuer", "issuer must be set")
+    issuer = _require_field(request, "issuer", "issuer must be set")
     period, key_size = int(request.get("period")), request.get("key_size")
     if not 0 < period <= PERIOD_SECONDS_MAX:
         raise BadRequest("period must be greater than zero" if period <= 0 else "period must be an hour at most")
@@ -57,12 +57,12 @@ def read_totp(request: Request) -> Settings:
 def read_duo(request: Request) -> Settings:
     """Parse Duo settings. Raise BadRequest if they are incomplete or invalid."""
     return DuoSettings(
-        secret_key=_given(request, "secret_key", "secret_key is empty"),
-        integration_key=_given(request, "integration_key", "integration_key is empty"),
-        api_hostname=_host(_given(request, "api_hostname", "api_hostname is empty")),
+        secret_key=_require_field(request, "secret_key", "secret_key is empty"),
+        integration_key=_require_field(request, "integration_key", "integration_key is empty"),
+        api_hostname=_validate_host(_require_field(request, "api_hostname", "api_hostname is empty")),
         push_info=request.get("push_info", ""),
         use_passcode=request.get("use_passcode", False),
-        username_format=_username_format(request),
+        username_format=_parse_username_format(request),
     )
 
 
@@ -70,17 +70,17 @@ def read_okta(request: Request) -> Settings:
     """Parse Okta settings. Raise BadRequest if they are incomplete or invalid."""
     is_production = request.get("production", True)
     return OktaSettings(
-        org_name=_host(_given(request, "org_name", "org_name must be set")),
-        api_token=_given(request, "api_token", "api_token must be set"),
-        base_url=_host(request.get("base_url", "") or ("okta.com" if is_production else "oktapreview.com")),
+        org_name=_validate_host(_require_field(request, "org_name", "org_name must be set")),
+        api_token=_require_field(request, "api_token", "api_token must be set"),
+        base_url=_validate_host(request.get("base_url", "") or ("okta.com" if is_production else "oktapreview.com")),
         primary_email=request.get("primary_email", False),
-        username_format=_username_format(request),
+        username_format=_parse_username_format(request),
     )
 
 
 def read_pingid(request: Request) -> Settings:
     """Parse the settings file that PingID administrators download. Raise BadRequest if it is invalid."""
-    encoded = _given(request, "settings_file_base64", "settings_file_base64 is empty")
+    encoded = _require_field(request, "settings_file_base64", "settings_file_base64 is empty")
     try:
         lines = decode_base64(encoded).decode().splitlines()
     except (Base64Invalid, UnicodeDecodeError) as error:
@@ -100,18 +100,18 @@ def read_pingid(request: Request) -> Settings:
     if not found["idp_url"].startswith("https://"):
         raise BadRequest("idp_url of the settings file must begin with https://")
     return PingIDSettings(
-        key=_key(found["use_base64_key"]),
+        key=_decode_pingid_key(found["use_base64_key"]),
         token=found["token"],
         org_alias=found["org_alias"],
         idp_url=found["idp_url"],
         admin_url=found.get("admin_url", ""),
         authenticator_url=found.get("authenticator_url", ""),
         use_signature=found.get("use_signature") == "true",
-        username_format=_username_format(request),
+        username_format=_parse_username_format(request),
     )
 
 
-def _key(text: str) -> bytes:
+def _decode_pingid_key(text: str) -> bytes:
     """Decode the key from a settings file, in standard or URL-safe base64."""
     try:
         return decode_base64url(text.rstrip("=").replace("+", "-").replace("/", "_"))
@@ -119,21 +119,21 @@ def _key(text: str) -> bytes:
         raise BadRequest("use_base64_key of the settings file is no base64") from None
 
 
-def _given(request: Request, name: str, refusal: str) -> str:
+def _require_field(request: Request, name: str, refusal: str) -> str:
     value: str = request.get(name, "")
     if not value:
         raise BadRequest(refusal)
     return value
 
 
-def _host(name: str) -> str:
+def _validate_host(name: str) -> str:
     """Accept only a host name with an optional port, so that the credentials cannot be sent elsewhere."""
     if len(name) > _HOST_CHARACTERS_MAX or _HOST.fullmatch(name) is None:
         raise BadRequest("not a host name")
     return name
 
 
-def _username_format(request: Request) -> str:
+def _parse_username_format(request: Request) -> str:
     template: str = request.get("username_format", "")
     try:
         check_template(template)

@@ -34,7 +34,7 @@ async def authorize(engine: IdentityEngine, request: Request) -> Response | None
     """Issue an authorization code, which the client exchanges for tokens."""
     state = str(request.get("state", ""))
     try:
-        grant = _granted(engine, request)
+        grant = _build_grant(engine, request)
     except Refusal as refusal:
         return refusal.answer(state)
     with engine.store.oidc.transaction() as tx:
@@ -43,13 +43,13 @@ async def authorize(engine: IdentityEngine, request: Request) -> Response | None
     return plain({"code": code, "state": state})
 
 
-def _granted(engine: IdentityEngine, request: Request) -> Grant:
+def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
     """Validate the authorization request and build its grant. Raise Refusal if it is invalid."""
     name = request.fields["name"]
     provider = provider_of(engine, name)
     if provider is None:
         raise invalid("provider not found")
-    client_name, client = _client(engine, request, provider)
+    client_name, client = _require_client(engine, request, provider)
     redirect_uri = request.get("redirect_uri", "")
     if not redirect_uri:
         raise invalid("redirect_uri parameter is required")
@@ -65,22 +65,22 @@ def _granted(engine: IdentityEngine, request: Request) -> Grant:
         raise Refusal("unsupported_response_type", "unsupported response_type value")
     if max(len(request.get(text, "")) for text in ("nonce", "scope")) > TEXT_CHARACTERS_MAX:
         raise invalid(f"nonce and scope have at most {TEXT_CHARACTERS_MAX} characters")
-    challenge, method = _challenge(request, client)
+    challenge, method = _parse_pkce_challenge(request, client)
     return Grant(
         provider=name,
         client=client_name,
         client_id=client.client_id,
-        entity_id=_user(engine, request, client),
+        entity_id=_authorize_entity(engine, request, client),
         scopes=tuple(sorted(set(scopes) & set(provider.scopes_supported))),
         redirect_uri=redirect_uri,
         nonce=request.get("nonce", ""),
-        authenticated=_authenticated(engine, request),
+        authenticated=_check_auth_time(engine, request),
         code_challenge=challenge,
         code_challenge_method=method,
     )
 
 
-def _client(engine: IdentityEngine, request: Request, provider: Provider) -> tuple[str, Client]:
+def _require_client(engine: IdentityEngine, request: Request, provider: Provider) -> tuple[str, Client]:
     client_id = request.get("client_id", "")
     if not client_id:
         raise Refusal("invalid_client_id", "client_id parameter is required")
@@ -92,7 +92,7 @@ def _client(engine: IdentityEngine, request: Request, provider: Provider) -> tup
     return found
 
 
-def _challenge(request: Request, client: Client) -> tuple[str, str]:
+def _parse_pkce_challenge(request: Request, client: Client) -> tuple[str, str]:
     """Return the PKCE challenge and method (RFC 7636). A public client must provide a challenge."""
     challenge, method = request.get("code_challenge", ""), request.get("code_challenge_method", METHODS[0])
     if not challenge:
@@ -106,7 +106,7 @@ def _challenge(request: Request, client: Client) -> tuple[str, str]:
     return challenge, method
 
 
-def _user(engine: IdentityEngine, request: Request, client: Client) -> str:
+def _authorize_entity(engine: IdentityEngine, request: Request, client: Client) -> str:
     entity_id = "" if request.auth is None else request.auth.entity_id
     identity = engine.store.template_context(entity_id) if entity_id else None
     if identity is None:
@@ -116,7 +116,7 @@ def _user(engine: IdentityEngine, request: Request, client: Client) -> str:
     return identity.id
 
 
-def _authenticated(engine: IdentityEngine, request: Request) -> int:
+def _check_auth_time(engine: IdentityEngine, request: Request) -> int:
     """Enforce `max_age` and return the time of the user's login. Return 0 if the request has no `max_age`."""
     max_age = request.fields.get("max_age")
     if max_age is None or request.auth is None:

@@ -31,13 +31,13 @@ def client_of(engine: IdentityEngine, client_id: str) -> tuple[str, Client] | No
 async def write_client(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a client, or update the provided fields."""
     await keyring.ensure_default(engine, request.get("key"))
-    await CLIENTS.change(engine, request, _changed)
+    await CLIENTS.change(engine, request, _update_client)
     return None
 
 
-def _changed(before: Client | None, request: Request) -> Client:
+def _update_client(before: Client | None, request: Request) -> Client:
     """Return the client updated with the request's fields. Raise BadRequest for an invalid or immutable value."""
-    client = before or _new_client(request.get("client_type"), request.get("key"))
+    client = before or _create_client(request.get("client_type"), request.get("key"))
     for fixed in ("client_type", "key"):
         if request.fields.get(fixed, getattr(client, fixed)) != getattr(client, fixed):
             raise BadRequest(f"{fixed} modification is not allowed")
@@ -45,14 +45,14 @@ def _changed(before: Client | None, request: Request) -> Client:
     return updated(client, request, **ttls)
 
 
-def _new_client(kind: str, key: str) -> Client:
+def _create_client(kind: str, key: str) -> Client:
     if kind not in CLIENT_TYPES:
         raise BadRequest(f'invalid client_type "{kind[:32]}"')
     secret = f"hvo_secret_{random_base62(_SECRET_CHARACTERS)}" if kind == "confidential" else ""
     return Client(client_id=random_base62(_ID_CHARACTERS), client_secret=secret, client_type=kind, key=key)
 
 
-def _describe(client: Client) -> dict[str, Any]:
+def _describe_client(client: Client) -> dict[str, Any]:
     """Return a client's settings without its secret."""
     return {label: value for label, value in msgspec.structs.asdict(client).items() if label != "client_secret"}
 
@@ -60,14 +60,14 @@ def _describe(client: Client) -> dict[str, Any]:
 def _describe_with_secret(client: Client) -> dict[str, Any]:
     """Return a client's settings, including its secret if it has one."""
     secret = {"client_secret": client.client_secret} if client.client_secret else {}
-    return {**_describe(client), **secret}
+    return {**_describe_client(client), **secret}
 
 
 async def list_clients(engine: IdentityEngine, request: Request) -> Response | None:
     """List client names, with the settings of each."""
     names = CLIENTS.names(engine.store.oidc, *request.page)
     found = ((name, CLIENTS.get(engine.store.oidc, name)) for name in names)
-    return listing(names, {name: _describe(client) for name, client in found if client is not None})
+    return listing(names, {name: _describe_client(client) for name, client in found if client is not None})
 
 
 PATHS = CLIENTS.paths(

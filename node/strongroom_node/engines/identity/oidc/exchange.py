@@ -29,18 +29,18 @@ _GRANT_TYPE: Final = "authorization_code"
 async def token(engine: IdentityEngine, request: Request) -> Response | None:
     """Exchange an authorization code for an ID token and an access token."""
     try:
-        return await _exchange(engine, request)
+        return await _exchange_code(engine, request)
     except Refusal as refusal:
         return refusal.answer(authenticate="Basic")
 
 
-async def _exchange(engine: IdentityEngine, request: Request) -> Response:
+async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
     name = request.fields["name"]
     provider = provider_of(engine, name)
     if provider is None:
         raise invalid("provider not found")
-    client = _authenticated_client(engine, request)
-    _check_allowed(engine, provider, client)
+    client = _authenticate_client(engine, request)
+    _check_client_allowed(engine, provider, client)
     if request.get("grant_type", "") != _GRANT_TYPE:
         raise Refusal("unsupported_grant_type", "unsupported grant_type or parameter is empty value")
     for needed in ("code", "redirect_uri"):
@@ -54,8 +54,8 @@ async def _exchange(engine: IdentityEngine, request: Request) -> Response:
         raise Refusal("invalid_grant", "authorization grant is invalid or expired")
     if request.get("redirect_uri") != grant.redirect_uri:
         raise Refusal("invalid_grant", "redirect_uri does not match the redirect_uri used in the authorization request")
-    _check_proof(grant, request.get("code_verifier", ""))
-    claims = _claims_of(engine, grant, client, now)
+    _verify_pkce(grant, request.get("code_verifier", ""))
+    claims = _build_claims(engine, grant, client, now)
     key = keyring.ring(engine, client.key)
     with engine.store.oidc.transaction() as tx:
         access = grants.give(tx, ACCESS, grant, now + client.access_token_ttl)
@@ -79,7 +79,7 @@ async def _exchange(engine: IdentityEngine, request: Request) -> Response:
     return plain(answer, headers={"Pragma": "no-cache"})
 
 
-def _authenticated_client(engine: IdentityEngine, request: Request) -> Client:
+def _authenticate_client(engine: IdentityEngine, request: Request) -> Client:
     """Authenticate the client by HTTP Basic or body fields (RFC 6749, section 2.3.1). Raise Refusal on failure."""
     client_id, secret = request.get("client_id", ""), request.get("client_secret", "")
     scheme, _, given = request.header("Authorization").partition(" ")
@@ -87,17 +87,17 @@ def _authenticated_client(engine: IdentityEngine, request: Request) -> Client:
         try:
             client_id, _, secret = decode_base64(given.strip()).decode().partition(":")
         except (Base64Invalid, UnicodeError):
-            raise _not_the_client() from None
+            raise _build_invalid_client_error() from None
         client_id, secret = unquote_plus(client_id), unquote_plus(secret)
     if not client_id:
         raise invalid("client_id parameter is required")
     found = client_of(engine, client_id)
     if found is None or not hmac.compare_digest(found[1].client_secret.encode(), secret.encode(errors="replace")):
-        raise _not_the_client()
+        raise _build_invalid_client_error()
     return found[1]
 
 
-def _check_allowed(engine: IdentityEngine, provider: Provider, client: Client) -> None:
+def _check_client_allowed(engine: IdentityEngine, provider: Provider, client: Client) -> None:
     """Raise Refusal unless both the provider and the signing key allow the client."""
     if not provider.allows(client.client_id):
         raise invalid("client is not authorized to use the provider")
@@ -105,11 +105,11 @@ def _check_allowed(engine: IdentityEngine, provider: Provider, client: Client) -
         raise invalid("client is not authorized to use the key")
 
 
-def _not_the_client() -> Refusal:
+def _build_invalid_client_error() -> Refusal:
     return Refusal("invalid_client", "client failed to authenticate", 401)
 
 
-def _check_proof(grant: Grant, verifier: str) -> None:
+def _verify_pkce(grant: Grant, verifier: str) -> None:
     """Raise Refusal unless the code verifier matches the code's challenge (PKCE, RFC 7636, section 4.6).
 
     A verifier for a code without a challenge is rejected too, as a PKCE downgrade attack (RFC 9700, section 4.8).
@@ -123,7 +123,7 @@ def _check_proof(grant: Grant, verifier: str) -> None:
         raise Refusal("invalid_grant", "invalid code_verifier for the code_challenge")
 
 
-def _claims_of(engine: IdentityEngine, grant: Grant, client: Client, now: int) -> dict[str, Any]:
+def _build_claims(engine: IdentityEngine, grant: Grant, client: Client, now: int) -> dict[str, Any]:
     """Return the user's current claims for the granted scopes.
 
     Raises Refusal if the user may no longer log in to the client, or if two scopes produce the same claim.
@@ -144,14 +144,14 @@ def _claims_of(engine: IdentityEngine, grant: Grant, client: Client, now: int) -
 async def userinfo(engine: IdentityEngine, request: Request) -> Response | None:
     """Return the user's claims to the holder of an access token (OpenID Connect Core 1.0, section 5.3)."""
     try:
-        grant, client = _bearer(engine, request)
-        return plain(_claims_of(engine, grant, client, now_of(engine)))
+        grant, client = _resolve_access_token(engine, request)
+        return plain(_build_claims(engine, grant, client, now_of(engine)))
     except Refusal as refusal:
         told = f'Bearer error="{refusal.error}",error_description="{refusal.description}"'
         return refusal.answer(authenticate=told)
 
 
-def _bearer(engine: IdentityEngine, request: Request) -> tuple[Grant, Client]:
+def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Grant, Client]:
     """Return the grant and client of the request's access token. Raise Refusal if the token is invalid."""
     name = request.fields["name"]
     grant, provider = grants.look(engine, ACCESS, request.token), provider_of(engine, name)

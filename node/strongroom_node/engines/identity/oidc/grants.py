@@ -31,15 +31,15 @@ _SWEEP_MINUTES: Final = 1500
 def give(tx: Transaction, kind: str, grant: Grant, ends: int) -> str:
     """Store a grant until `ends` and return its code or token. `kind` keeps a code from being used as a token."""
     text = f"{-(-ends // 60):08x}{random_base62(_SECRET_CHARACTERS)}"
-    tx.put(_path(kind, text), _encode((ends, grant)))
+    tx.put(_build_grant_key(kind, text), _encode((ends, grant)))
     return text
 
 
-def _path(kind: str, text: str) -> str:
+def _build_grant_key(kind: str, text: str) -> str:
     return f"{GRANTS}{text[:8]}/{hashlib.sha256(f'{kind}:{text}'.encode()).hexdigest()}"
 
 
-def _open(packed: bytes | None, now: int) -> Grant | None:
+def _decode_if_unexpired(packed: bytes | None, now: int) -> Grant | None:
     if packed is None:
         return None
     ends, grant = _decode(packed)
@@ -50,16 +50,20 @@ def take(tx: Transaction, kind: str, text: str, now: int) -> Grant | None:
     """Return an unexpired grant and delete it, so that it can be used only once."""
     if _TEXT.fullmatch(text) is None:
         return None
-    path = _path(kind, text)
+    path = _build_grant_key(kind, text)
     packed = tx.get(path)
     if packed is not None:  # otherwise forged codes would let unauthenticated clients cause writes
         tx.delete(path)
-    return _open(packed, now)
+    return _decode_if_unexpired(packed, now)
 
 
 def look(engine: IdentityEngine, kind: str, text: str) -> Grant | None:
     """Return an unexpired grant without consuming it."""
-    return _open(engine.store.oidc.get(_path(kind, text)), now_of(engine)) if _TEXT.fullmatch(text) else None
+    return (
+        _decode_if_unexpired(engine.store.oidc.get(_build_grant_key(kind, text)), now_of(engine))
+        if _TEXT.fullmatch(text)
+        else None
+    )
 
 
 async def sweep(engine: IdentityEngine) -> None:

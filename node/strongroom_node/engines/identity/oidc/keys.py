@@ -27,7 +27,7 @@ _SHOWN: Final = Records(KEYS.folder, NamedKey, built_in={DEFAULT: _DEFAULTS}, on
 """The keys as the API presents them: the default key appears even before it is generated."""
 
 
-def _settings(request: Request, before: NamedKey | None) -> dict[str, Any]:
+def _resolve_settings(request: Request, before: NamedKey | None) -> dict[str, Any]:
     """Return the key's settings after this write. Raise BadRequest if they are invalid."""
     old = before or _DEFAULTS
     found: dict[str, Any] = {
@@ -52,13 +52,13 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     name = request.fields["name"]
     await keyring.ensure_default(engine, name)
     before = KEYS.get(engine.store.oidc, name)
-    wanted = _settings(request, before)
+    wanted = _resolve_settings(request, before)
     is_new = before is None or before.algorithm != wanted["algorithm"]
     fresh = await keyring.new_keys(engine, wanted["algorithm"], 2) if is_new else []
     now = now_of(engine)
     with engine.store.oidc.transaction() as tx:
         before = KEYS.get(tx, name)
-        wanted = _settings(request, before)
+        wanted = _resolve_settings(request, before)
         if fresh:
             retired = () if before is None else keyring.rotated(before, fresh[1], now, before.verification_ttl).retired
             after = NamedKey(signing=fresh[0], following=fresh[1], retired=retired, rotated=now, **wanted)
@@ -73,7 +73,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     return None
 
 
-def _describe(key: NamedKey) -> dict[str, Any]:
+def _describe_key(key: NamedKey) -> dict[str, Any]:
     """Return a key's settings, without any private key."""
     return {label: getattr(key, label) for label in _SETTINGS}
 
@@ -99,7 +99,7 @@ PATHS = (
             "rotation_period": Duration("How often it rotates by itself.", default=DAY),
             "verification_ttl": Duration("How long the public key of the last rotation is published.", default=DAY),
         },
-        describe=_describe,
+        describe=_describe_key,
         write=write,
         help="Make, read and delete signing keys.",
         list_help="List the names of signing keys.",

@@ -30,7 +30,7 @@ def issuer(engine: IdentityEngine, name: str, provider: Provider) -> str:
     return issuer_of(engine, provider.issuer, f"/provider/{name}")
 
 
-def _changed(before: Provider | None, request: Request) -> Provider:
+def _update_provider(before: Provider | None, request: Request) -> Provider:
     """Return the provider updated with the request's fields. Raise BadRequest for an invalid issuer."""
     provider = updated(before or Provider(), request)
     return Provider(
@@ -42,12 +42,12 @@ def _changed(before: Provider | None, request: Request) -> Provider:
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a provider, or update the provided fields."""
-    after = await PROVIDERS.change(engine, request, _changed)
-    warnings = [*([ISSUER_SET] if request.get("issuer") else []), *_shared_claims(engine, after)]
+    after = await PROVIDERS.change(engine, request, _update_provider)
+    warnings = [*([ISSUER_SET] if request.get("issuer") else []), *_warn_of_duplicate_claims(engine, after)]
     return Response(warnings=warnings) if warnings else None
 
 
-def _shared_claims(engine: IdentityEngine, provider: Provider) -> Iterator[str]:
+def _warn_of_duplicate_claims(engine: IdentityEngine, provider: Provider) -> Iterator[str]:
     """Yield a warning for each claim that several scopes produce. A login cannot request such scopes together."""
     makers: dict[str, str] = {}
     for name in provider.scopes_supported:
@@ -58,14 +58,14 @@ def _shared_claims(engine: IdentityEngine, provider: Provider) -> Iterator[str]:
             makers.setdefault(claim, name)
 
 
-def _describe(engine: IdentityEngine, name: str, provider: Provider) -> dict[str, Any]:
+def _describe_provider(engine: IdentityEngine, name: str, provider: Provider) -> dict[str, Any]:
     return {**msgspec.structs.asdict(provider), "issuer": issuer(engine, name, provider)}
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read a provider's settings."""
     provider = PROVIDERS.find(engine, request)
-    return None if provider is None else Response(data=_describe(engine, request.fields["name"], provider))
+    return None if provider is None else Response(data=_describe_provider(engine, request.fields["name"], provider))
 
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:
@@ -73,7 +73,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     client_id = request.get("allowed_client_id", "")
     found = ((name, provider_of(engine, name)) for name in PROVIDERS.names(engine.store.oidc, *request.page))
     shown = {
-        name: _describe(engine, name, provider)
+        name: _describe_provider(engine, name, provider)
         for name, provider in found
         if provider is not None and (not client_id or provider.allows(client_id))
     }
@@ -83,7 +83,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 # --- discovery endpoints for clients
 
 
-def _found(engine: IdentityEngine, request: Request) -> tuple[str, Provider]:
+def _require_provider(engine: IdentityEngine, request: Request) -> tuple[str, Provider]:
     name = request.fields["name"]
     provider = provider_of(engine, name)
     if provider is None:
@@ -93,7 +93,7 @@ def _found(engine: IdentityEngine, request: Request) -> tuple[str, Provider]:
 
 async def discovery(engine: IdentityEngine, request: Request) -> Response | None:
     """Return a provider's discovery document (OpenID Connect Discovery 1.0, section 3)."""
-    name, provider = _found(engine, request)
+    name, provider = _require_provider(engine, request)
     made_by = issuer(engine, name, provider)
     page = made_by.replace("/v1/", "/ui/vault/", 1)
     return plain(
@@ -119,7 +119,7 @@ async def discovery(engine: IdentityEngine, request: Request) -> Response | None
 
 async def public_keys(engine: IdentityEngine, request: Request) -> Response | None:
     """Return the JWKS with the public keys of all clients that may use a provider."""
-    _, provider = _found(engine, request)
+    _, provider = _require_provider(engine, request)
     clients = CLIENTS.all(engine.store.oidc).values()
     used = {client.key for client in clients if provider.allows(client.client_id)}
     now = keyring.now_of(engine)

@@ -17,7 +17,7 @@ _SCOPE_NAME: Final = re.compile(r"[\x21\x23-\x5b\x5d-\x7e]+")
 """RFC 6749, section 3.3: a request separates scopes by spaces."""
 
 
-def _changed(before: Scope | None, request: Request) -> Scope:
+def _update_scope(before: Scope | None, request: Request) -> Scope:
     """Return the scope updated with the request's fields. Raise BadRequest for an invalid name or template."""
     name, before = request.fields["name"], before or Scope()
     if name == OPENID:
@@ -37,7 +37,7 @@ PATHS = SCOPES.paths(
         "description": Text("What it is for."),
     },
     describe=msgspec.structs.asdict,
-    decide=_changed,
+    decide=_update_scope,
     help="Make, read and delete scopes.",
     list_help="List the names of scopes.",
 )

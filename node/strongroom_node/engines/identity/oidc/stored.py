@@ -46,12 +46,12 @@ def follow_key(tx: Transaction, name: str, before: NamedKey | None, after: Named
                     f"{after.verification_ttl} seconds"
                 )
     if before is not None:
-        tx.delete(_due_path(before.due, name))
+        tx.delete(_build_due_path(before.due, name))
     if after is not None:
-        tx.put(_due_path(after.due, name), b"")
+        tx.put(_build_due_path(after.due, name), b"")
 
 
-def _due_path(at: int, name: str) -> str:
+def _build_due_path(at: int, name: str) -> str:
     return f"{DUE}{at:016x}/{name}"
 
 
@@ -96,7 +96,7 @@ def _check_assignment(tx: Transaction, name: str, _before: Assignment | None, af
         _check_unused("assignment", name, "clients", users)
 
 
-def _follow_client(tx: Transaction, name: str, before: Client | None, after: Client | None) -> None:
+def _update_client_index(tx: Transaction, name: str, before: Client | None, after: Client | None) -> None:
     """Update the client ID index. Raise BadRequest for an unknown assignment or key, or too long an ID token TTL."""
     if after is None:
         if before is not None:
@@ -138,7 +138,7 @@ ASSIGNMENTS: Final = Records(
     on_change=_check_assignment,
     **IN_STORE,
 )
-CLIENTS: Final = Records("client/", Client, on_change=_follow_client, **IN_STORE)
+CLIENTS: Final = Records("client/", Client, on_change=_update_client_index, **IN_STORE)
 PROVIDERS: Final = Records(
     "provider/",
     Provider,

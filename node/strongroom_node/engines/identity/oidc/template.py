@@ -56,14 +56,14 @@ def fill(template: str, identity: IdentityContext, now: int) -> dict[str, Any]:
     """
     if not template:
         return {}
-    text = _PLACEHOLDER.sub(lambda found: json.dumps(_value(found[1].strip(), identity, now)), template)
+    text = _PLACEHOLDER.sub(lambda found: json.dumps(_resolve_placeholder(found[1].strip(), identity, now)), template)
     try:
         return msgspec.json.decode(text, type=dict[str, Any])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         raise BadRequest("error parsing template JSON: with its values filled in it is no JSON object") from None
 
 
-def _value(selector: str, identity: IdentityContext, now: int) -> Any:
+def _resolve_placeholder(selector: str, identity: IdentityContext, now: int) -> Any:
     """Return the value of a placeholder, or an empty value if the caller has none."""
     if selector == "identity.entity.metadata":
         return dict(identity.metadata)

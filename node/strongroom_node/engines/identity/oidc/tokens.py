@@ -22,7 +22,7 @@ from strongroom_storage.crypto.entropy import random_base62
 _CLIENT_ID_CHARACTERS: Final = 26
 
 
-def _issuer(engine: IdentityEngine) -> str:
+def _resolve_issuer(engine: IdentityEngine) -> str:
     return issuer_of(engine, (CONFIG.get(engine.store.oidc) or Config()).issuer, "")
 
 
@@ -35,12 +35,12 @@ async def write_config(engine: IdentityEngine, request: Request) -> Response | N
 
 async def write_role(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a role, or update the provided fields."""
-    await keyring.ensure_default(engine, _changed_role(ROLES.find(engine, request), request).key)
-    await ROLES.change(engine, request, _changed_role)
+    await keyring.ensure_default(engine, _update_role(ROLES.find(engine, request), request).key)
+    await ROLES.change(engine, request, _update_role)
     return None
 
 
-def _changed_role(before: Role | None, request: Request) -> Role:
+def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Role(key="", client_id=random_base62(_CLIENT_ID_CHARACTERS))
     role = updated(
@@ -77,7 +77,7 @@ async def make(engine: IdentityEngine, request: Request) -> Response | None:
     now = now_of(engine)
     claims = {
         **template.fill(role.template, identity, now),
-        "iss": _issuer(engine),
+        "iss": _resolve_issuer(engine),
         "sub": identity.id,
         "aud": role.client_id,
         "iat": now,
@@ -91,15 +91,15 @@ async def make(engine: IdentityEngine, request: Request) -> Response | None:
 async def introspect(engine: IdentityEngine, request: Request) -> Response | None:
     """Report whether a token is active, after checking its signature, expiry, issuer, audience and entity."""
     try:
-        _check(engine, str(request.get("token", "")), str(request.get("client_id", "")))
+        _validate_token(engine, str(request.get("token", "")), str(request.get("client_id", "")))
     except TokenInvalid as error:
         return plain({"active": False, "error": str(error)})
     return plain({"active": True})
 
 
-def _check(engine: IdentityEngine, text: str, client_id: str) -> None:
-    claims, now = _claims(engine, text), now_of(engine)
-    if claims.get("iss") != _issuer(engine):
+def _validate_token(engine: IdentityEngine, text: str, client_id: str) -> None:
+    claims, now = _verify_signature(engine, text), now_of(engine)
+    if claims.get("iss") != _resolve_issuer(engine):
         raise TokenInvalid("invalid issuer claim (iss)")
     if not isinstance(ends := claims.get("exp"), int) or ends <= now:
         raise TokenInvalid("token is expired (exp)")
@@ -109,18 +109,18 @@ def _check(engine: IdentityEngine, text: str, client_id: str) -> None:
         raise TokenInvalid("entity was not found, or is disabled")
 
 
-def _claims(engine: IdentityEngine, text: str) -> dict[str, Any]:
+def _verify_signature(engine: IdentityEngine, text: str) -> dict[str, Any]:
     """Return a token's claims. Raise TokenInvalid unless one of the published keys signed it."""
     if len(text) > 2 * TOKEN_BYTES_MAX:
         raise TokenInvalid("the token is too long")
     named = key_id(text)
-    public = next((public for public in _public_keys(engine) if public["kid"] == named), None)
+    public = next((public for public in _list_public_keys(engine) if public["kid"] == named), None)
     if public is None:
         raise TokenInvalid("unable to validate the token signature: its key is unknown, or counts no more")
     return verify(public, text)
 
 
-def _public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
+def _list_public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
     now = now_of(engine)
     return [public for name in KEYS.names(engine.store.oidc) for public in keyring.ring(engine, name).public(now)]
 
@@ -130,7 +130,7 @@ def _public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
 
 async def discovery(engine: IdentityEngine, _request: Request) -> Response | None:
     """Return the discovery document, which points to the public keys."""
-    issuer = _issuer(engine)
+    issuer = _resolve_issuer(engine)
     return plain(
         {
             "issuer": issuer,
@@ -144,7 +144,7 @@ async def discovery(engine: IdentityEngine, _request: Request) -> Response | Non
 
 async def public_keys(engine: IdentityEngine, _request: Request) -> Response | None:
     """Return the public keys as a JWK set (RFC 7517, section 5)."""
-    return plain({"keys": _public_keys(engine)})
+    return plain({"keys": _list_public_keys(engine)})
 
 
 PATHS = (
