@@ -109,7 +109,7 @@ async def make(engine: AWSEngine, request: Request) -> Response | None:
 
 
 async def deny(engine: AWSEngine, value: str) -> None:
-    """Add a role tag to the deny list. Raise BadRequest if its signature is invalid."""
+    """Add a role tag to the deny list. Raise BadRequest if its signature does not verify."""
     parts = dict(part.partition("=")[::2] for part in value.split(":"))
     role = engine.role(parts.get("r", ""))
     try:

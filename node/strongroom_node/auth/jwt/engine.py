@@ -133,7 +133,7 @@ class JWTEngine(Engine):
     def asked_role(self, request: Request) -> str:
         """Return the name of the requested or default role.
 
-        Raise BadRequest if the default is needed but unreadable.
+        Raises BadRequest if the request names no role and the mount is not configured.
         """
         return str(request.get("role", "") or self.issuer().config.default_role).lower()
 

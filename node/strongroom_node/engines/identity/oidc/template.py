@@ -50,7 +50,7 @@ def check(template: str) -> tuple[str, ...]:
 
 
 def fill(template: str, identity: IdentityContext, now: int) -> dict[str, Any]:
-    """Render a template's claims for one caller. Raise BadRequest if the template is invalid, whoever the caller is.
+    """Render a template's claims for one caller. Raise BadRequest if the template is invalid, for any caller.
 
     Values are inserted as JSON, so that a name cannot close a string and inject another claim.
     """
