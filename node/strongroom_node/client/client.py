@@ -1,4 +1,4 @@
-"""The client: sends requests with the token and the headers of its settings, retries, follows one redirect."""
+"""The HTTP client: adds the token and configured headers to each request, retries, and follows one redirect."""
 
 import contextlib
 import http.client
@@ -28,18 +28,18 @@ from strongroom_node.client.trust import tls_context
 
 REPLY_BYTES_MAX = 128 * 1024 * 1024
 UPLOAD_BYTES = 256 * 1024
-"""The size of the parts in which a file is sent."""
+"""The chunk size for file uploads."""
 
 WRAP = "sys/wrapping/wrap"
 WRAP_TTL_DEFAULT = "5m"
-"""Answers of these paths are useful only when wrapped, so Vault's client asks for a wrapping by itself."""
+"""Default wrapping TTL for `WRAP`, whose response is useful only when wrapped. Vault's client does the same."""
 
 REDIRECTS = frozenset({301, 302, 307, 308})
 Query = Mapping[str, str | list[str]]
 
 
 class DryRun(ClientError):
-    """Raised instead of sending, if requests are only to be shown."""
+    """Raised instead of sending a request in a dry run, where requests are only printed."""
 
     def __init__(self, request: Request) -> None:
         super().__init__("request was not sent")
@@ -47,7 +47,7 @@ class DryRun(ClientError):
 
 
 class Client:
-    """Talks to one server. Its token is never part of an error, a repr or an output."""
+    """A client for one server. Its token never appears in an error, a repr or any output."""
 
     def __init__(
         self,
@@ -76,11 +76,11 @@ class Client:
 
     @property
     def token(self) -> str:
-        """The token sent with requests; empty when there is none."""
+        """Return the token sent with requests, or an empty string if there is none."""
         return self._token
 
     def with_token(self, token: str) -> "Client":
-        """The same client with another token and no response wrapping."""
+        """Create a client with the same settings, another token and no response wrapping."""
         settings = self.settings._replace(address=self._address.geturl(), wrap_ttl="")
         return Client(settings, token, is_dry=self.is_dry, sleep=self._sleep)
 
@@ -100,10 +100,11 @@ class Client:
         is_wrapped: bool = True,
         not_found_ok: bool = False,
     ) -> Reply:
-        """Send a request and read the whole answer.
+        """Send a request and read the full response.
 
-        `is_certain` sends it even when only shown (questions a command asks to build its request). `not_found_ok`
-        returns a 404 instead of raising: there is nothing, or only warnings. Raises ClientError.
+        `is_certain` sends the request even in a dry run, for the lookups that a command needs to build its main
+        request. `not_found_ok` returns a 404 response, which is empty or has only warnings, instead of raising. Raises
+        ClientError.
         """
         content = None if body is None else encode_json(body)
         request = self.build(method, path, content, query, is_wrapped=is_wrapped)
@@ -123,7 +124,7 @@ class Client:
         *,
         is_wrapped: bool = True,
     ) -> Request:
-        """The request with its URL and all its headers."""
+        """Build a request with its URL and all its headers."""
         cleaned = clean_path(path)
         address = self._address
         base = "http://localhost" if address.scheme == "unix" else shown_address(f"{address.scheme}://{address.netloc}")
@@ -153,11 +154,10 @@ class Client:
         *,
         patience_seconds: float = 0.0,
     ) -> http.client.HTTPResponse:
-        """Send a request, with a file as its body if given, and return the unread answer.
+        """Send a request, optionally with a file as its body, and return the unread response.
 
-        The caller reads it with `parts` and closes it. One redirect is followed, with the file from its beginning;
-        nothing else is retried. The server may take `patience_seconds` to answer if that is longer than usual. Raises
-        ClientError.
+        The caller reads the response with `parts` and closes it. One redirect is followed, with the file rewound;
+        nothing else is retried. `patience_seconds` replaces the configured timeout if it is longer. Raises ClientError.
         """
         request = self.build(method, path, None, query, is_wrapped=False)
         if self.is_dry:
@@ -207,9 +207,10 @@ class Client:
             return Reply(response.status, dict(response.headers.items()), _read(response))
 
     def _redirected(self, request: Request, response: http.client.HTTPResponse) -> Request | None:
-        """The request at the place the answer names: a standby sends clients to the active node.
+        """Return the request for the redirect's location, or None without one. Standbys redirect to the active node.
 
-        Only http(s), and never from TLS to plain: the token travels with it. Raises ConnectionFailed.
+        The request carries the token, so only http(s) is followed, and never from TLS to plaintext. Raises
+        ConnectionFailed.
         """
         location = response.headers.get("Location", "")
         if not location:
@@ -240,7 +241,7 @@ class Client:
         where = urlunsplit(("", "", url.path, url.query, "")) if of_proxy is None else request.url
         headers = {**request.headers, **(of_proxy or {}), "Connection": "close"}
         if self._address.username is not None and url.netloc == self._address.netloc.rpartition("@")[2]:
-            headers.setdefault("Authorization", credentials_of(self._address))  # as Go's client; for no other place
+            headers.setdefault("Authorization", credentials_of(self._address))  # like Go; never to another host
         try:
             if upload is None:
                 connection.request(request.method, where, body=request.body, headers=headers)
@@ -277,14 +278,14 @@ class Client:
 def _send(
     connection: http.client.HTTPConnection, method: str, where: str, upload: BinaryIO, headers: Mapping[str, str]
 ) -> None:
-    """Send a file. A server that refuses it may hang up before it has come whole; its answer is there to be read."""
+    """Upload a file. A server that rejects it may disconnect early, but its response can still be read."""
     connection.blocksize = UPLOAD_BYTES
     with contextlib.suppress(BrokenPipeError, ConnectionResetError):
         connection.request(method, where, body=upload, headers=headers)
 
 
 def parts(read: Callable[[], bytes]) -> Iterator[bytes]:
-    """What a function that reads an answer gives until nothing is left. Raises ReplyInvalid if it breaks off."""
+    """Yield the chunks of a response until `read` returns none. Raises ReplyInvalid if it stalls or is cut off."""
     try:
         yield from iter(read, b"")
     except TimeoutError as error:
@@ -306,10 +307,10 @@ def _error_lines(reply: Reply) -> tuple[list[str], bool]:
         return [f"nothing was done: the server sends on to {place}, and this redirect was not followed"], False
     try:
         answer = reply.json()
-        # Of a versioned K/V engine, a path that is none of its own is refused with warnings.
+        # KV version 2 rejects an invalid path with warnings instead of errors.
         errors = answer.get("errors") or answer.get("warnings")
         if not errors and ("errors" in answer or "request_id" in answer):
-            errors = []  # Vault has no reason: there is nothing at the path
+            errors = []  # Vault sends no message when nothing exists at the path
     except ReplyInvalid:
         errors = None
     if isinstance(errors, list):

@@ -1,4 +1,4 @@
-"""Go's duration notation: "1h30m", "250ms". Lengths are whole nanoseconds."""
+"""Go's duration notation, such as "1h30m" or "250ms". Durations are integer nanoseconds."""
 
 import re
 
@@ -25,7 +25,7 @@ _BARE = re.compile(r"[-+]?[0-9]{1,18}")
 
 
 def parse_duration(text: str) -> int:
-    """Nanoseconds of "1h30m", "5d" or of bare digits, which are seconds. Raises ValueError."""
+    """Parse "1h30m", "5d" or a bare number of seconds into nanoseconds. Raises ValueError."""
     stripped = text.strip()
     if _BARE.fullmatch(stripped):
         return int(stripped) * SECOND
@@ -48,7 +48,7 @@ def parse_duration(text: str) -> int:
 
 
 def format_duration(nanoseconds: int) -> str:
-    """As Go prints a time.Duration: "0s", "1.5s", "10m0s", "1h0m0s"."""
+    """Format a duration as Go prints a time.Duration: "0s", "1.5s", "10m0s", "1h0m0s"."""
     if nanoseconds < 0:
         return "-" + format_duration(-nanoseconds)
     if nanoseconds == 0:
@@ -73,7 +73,7 @@ def _decimal(amount: int, unit: int) -> str:
 
 
 def humanize(nanoseconds: int) -> str:
-    """Shorter: zero minutes and seconds at the end are left out ("768h", "10m")."""
+    """Format a duration without trailing zero minutes and seconds: "768h", "10m"."""
     text = format_duration(nanoseconds)
     if text.endswith("m0s"):
         text = text[:-2]

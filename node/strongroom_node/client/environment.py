@@ -10,9 +10,9 @@ PREFIXES = ("BAO_", "VAULT_")
 
 
 def variable(environment: Mapping[str, str], name: str) -> str:
-    """The value of `BAO_<name>`, else of `VAULT_<name>`, else an empty text.
+    """Return the value of `BAO_<name>`, else of `VAULT_<name>`, else an empty string.
 
-    Without blanks around it: a shell that reads a file of Windows leaves a carriage return at the end.
+    Whitespace is stripped, because sourcing a file with Windows line endings leaves a trailing carriage return.
     """
     for prefix in PREFIXES:
         value = environment.get(prefix + name, "").strip()
@@ -22,7 +22,7 @@ def variable(environment: Mapping[str, str], name: str) -> str:
 
 
 def is_true(environment: Mapping[str, str], name: str) -> bool:
-    """A boolean variable; unset is false. Raises SettingsInvalid for any other word."""
+    """Read a boolean variable, which is false if unset. Raises SettingsInvalid if the value is not a boolean."""
     value = variable(environment, name)
     if not value or value in FALSE_WORDS:
         return False

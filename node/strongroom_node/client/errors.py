@@ -1,4 +1,4 @@
-"""Errors of the HTTP client, one type for each thing a caller does differently."""
+"""Errors of the HTTP client, one type for each case that callers handle differently."""
 
 from collections.abc import Sequence
 
@@ -16,7 +16,7 @@ class ContentInvalid(ClientError):
 
 
 class ConnectionFailed(ClientError):
-    """No answer came back. The text names the method and the URL, as Go's client does."""
+    """No response was received. The message names the method and the URL, like that of Go's client."""
 
     def __init__(self, method: str, url: str, reason: str, *, is_retryable: bool = True) -> None:
         super().__init__(f'{method.capitalize()} "{url}": {reason}')
@@ -24,13 +24,14 @@ class ConnectionFailed(ClientError):
 
 
 class ReplyInvalid(ClientError):
-    """The answer is too long or not the JSON it should be."""
+    """The response is too large, incomplete, or not the expected JSON."""
 
 
 class APIError(ClientError):
-    """The server answered with a status of 400 or more.
+    """The server returned an error status, or a redirect that was not followed.
 
-    `errors` holds the server's own lines; `is_raw` says the body was not Vault's JSON and stands there as it came.
+    `errors` holds the server's messages. If `is_raw` is set, the body was not Vault's JSON and `errors` holds it
+    verbatim.
     """
 
     def __init__(

@@ -1,16 +1,16 @@
-"""Writes a file of the user anew."""
+"""Atomic replacement of a user's file."""
 
 import contextlib
 import os
 
 
 def write_whole(path: str, content: bytes, mode: int) -> None:
-    """Put a new file with these rights in the place of the old one: whole, or not at all and without a trace.
+    """Replace a file atomically, with the given mode. A failure leaves the old file and no temporary file.
 
     Raises OSError.
     """
     temporary = f"{path}.{os.getpid()}.tmp"
-    with contextlib.suppress(FileNotFoundError):  # left by a crash of a process with our number
+    with contextlib.suppress(FileNotFoundError):  # left by a crashed process with the same PID
         os.unlink(temporary)  # noqa: PTH108  -- pathlib costs 5 ms at each start
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     try:

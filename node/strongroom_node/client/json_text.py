@@ -1,4 +1,4 @@
-"""JSON without loss: numbers stay as they were written, and text that UTF-8 cannot hold is refused, not replaced."""
+"""Lossless JSON: numbers keep their notation, and strings that UTF-8 cannot encode are rejected, not altered."""
 
 import json
 from typing import Any, Final, NoReturn, Self
@@ -7,27 +7,27 @@ _ENCODE_TEXT: Final = json.JSONEncoder(ensure_ascii=False).encode
 
 
 class Number(float):
-    """A number with a fraction or an exponent that remembers how it was written: `1.10`, `1E5`, `1e400`."""
+    """A number with a fraction or an exponent that keeps its original notation: `1.10`, `1E5`, `1e400`."""
 
     __slots__ = ("text",)
 
     text: str
 
     def __new__(cls, text: str) -> Self:
-        """Read the number's text."""
+        """Parse the number and keep its notation."""
         made = super().__new__(cls, text)
         made.text = text
         return made
 
     def __repr__(self) -> str:
-        """The number as it was written."""
+        """Return the number in its original notation."""
         return self.text
 
     __str__ = __repr__
 
 
 def read_json(text: str | bytes) -> Any:
-    """The value of a text. Raises ValueError, RecursionError."""
+    """Parse a JSON document. Raises ValueError or RecursionError."""
     return json.loads(text, parse_float=Number, parse_constant=_refuse)
 
 
@@ -36,14 +36,14 @@ def _refuse(name: str) -> NoReturn:
 
 
 def write_json(value: Any, indent: str = "") -> str:
-    """A value's text, in one line or with `indent` for each level."""
+    """Serialize a value as JSON, on one line or with `indent` for each nesting level."""
     pieces: list[str] = []
     _write(value, pieces, indent, "\n" if indent else "")
     return "".join(pieces)
 
 
 def _write(value: Any, pieces: list[str], indent: str, line: str) -> None:
-    """Append the value's text; `line` is what begins a new line at its level."""
+    """Append the value's JSON to `pieces`. `line` is the line break and indentation of the current level."""
     if isinstance(value, Number):
         pieces.append(value.text)
     elif not isinstance(value, dict | list | tuple):
@@ -64,7 +64,7 @@ def _write(value: Any, pieces: list[str], indent: str, line: str) -> None:
 
 
 def unfit_name(value: Any, name: str = "") -> str | None:
-    """The name under which a text stands that UTF-8 cannot hold; None if there is none."""
+    """Return the key of the first string that UTF-8 cannot encode, or None if there is none."""
     if isinstance(value, str):
         return None if is_fit(value) else name
     if isinstance(value, dict):
@@ -80,7 +80,7 @@ def unfit_name(value: Any, name: str = "") -> str | None:
 
 
 def is_fit(text: str) -> bool:
-    """True if UTF-8 can encode the text: no byte of another encoding, no half of a surrogate pair."""
+    """Return whether UTF-8 can encode the string, which rules out undecoded bytes and lone surrogates."""
     try:
         text.encode()
     except UnicodeEncodeError:

@@ -1,17 +1,17 @@
-"""Why no answer came, in the words Go's client uses and scripts look for."""
+"""Messages for connection failures, worded like those of Go's client because scripts match them."""
 
 import http.client
 import socket
 import ssl
 from urllib.parse import urlsplit
 
-# X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT and so on, of OpenSSL's x509_vfy.h: the chain ends at nobody who is trusted.
+# X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT and related codes in OpenSSL's x509_vfy.h: the chain has no trusted root.
 UNKNOWN_AUTHORITY = frozenset({2, 18, 19, 20, 21})
 PLAIN_ANSWER = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST"})
 
 
-def failure_reason(error: Exception, url: str, called: str) -> str:  # noqa: PLR0911  -- one return a reason
-    """The failure in one line. Of the request it names only the host; `called` is the socket: `tcp HOST:PORT`."""
+def failure_reason(error: Exception, url: str, called: str) -> str:  # noqa: PLR0911  -- one return per reason
+    """Describe a failure in one line that names only the URL's host and port. `called` is `tcp HOST:PORT`."""
     parts = urlsplit(url)
     place = f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
     if isinstance(error, ssl.SSLError):

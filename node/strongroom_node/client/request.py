@@ -1,4 +1,4 @@
-"""One request and one answer, and how a request looks as a curl command."""
+"""Requests and responses, their encoding, and the curl command for a request."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
@@ -11,7 +11,7 @@ from strongroom_node.client.secret import Body, Secret, parse_secret
 TOKEN_HEADER = "X-Vault-Token"
 WARNING_HEADER = "X-Strongroom-Warning"
 MERGE_PATCH = "application/merge-patch+json"
-# Characters Go leaves alone in a path, less "$", which a shell would expand in the printed curl command.
+# The characters that Go does not escape in a path, except "$", which a shell would expand in the curl command.
 PATH_SAFE = "/:@&=+,;~"
 
 
@@ -31,23 +31,23 @@ class Request(NamedTuple):
     body: bytes | None = None
 
     def __repr__(self) -> str:
-        """Without headers and body, which hold secrets."""
+        """Omit the headers and the body, which hold secrets."""
         return f"<request {self.method} {self.path}>"
 
 
 class Reply(NamedTuple):
-    """The answer of the server."""
+    """A response from the server."""
 
     status: int
     headers: Mapping[str, str]
     body: bytes
 
     def __repr__(self) -> str:
-        """Without the body, which holds secrets."""
+        """Omit the body, which holds secrets."""
         return f"<reply {self.status}>"
 
     def json(self) -> Body:
-        """The body as a map; empty for an empty body. Raises ReplyInvalid."""
+        """Parse the body as a JSON object; an empty body yields an empty dict. Raises ReplyInvalid."""
         if not self.body.strip():
             return {}
         try:
@@ -59,7 +59,7 @@ class Reply(NamedTuple):
         return value
 
     def data(self) -> Body:
-        """The body's `data` map, or the whole body where the server has none. Raises ReplyInvalid for a wrapped one."""
+        """Return the body's `data`, or the full body if it has none. Raises ReplyInvalid for a wrapped response."""
         body = self.json()
         data = body.get("data")
         if data is None and body.get("wrap_info"):
@@ -67,22 +67,22 @@ class Reply(NamedTuple):
         return data if isinstance(data, dict) else body
 
     def secret(self) -> Secret | None:
-        """The envelope; None for an empty body."""
+        """Parse the response envelope, or return None for an empty body."""
         return parse_secret(self.json()) if self.body.strip() else None
 
 
 def clean_path(path: str) -> str:
-    """Without leading slashes and one trailing slash. Spaces stay: a name may begin or end with one."""
+    """Strip leading slashes and one trailing slash. Spaces are kept, because a name may start or end with one."""
     return path.lstrip("/").removesuffix("/")
 
 
 def encode_path(path: str) -> str:
-    """The path with everything a URL cannot hold percent-encoded."""
+    """Percent-encode the characters that a URL path cannot contain."""
     return quote(path, safe=PATH_SAFE, errors="surrogateescape")
 
 
 def encode_query(query: Mapping[str, str | list[str]]) -> str:
-    """The query text with sorted keys; empty for no keys. Raises ContentInvalid."""
+    """Encode a query string with sorted keys. Raises ContentInvalid."""
     try:
         return urlencode({name: query[name] for name in sorted(query)}, doseq=True)
     except UnicodeEncodeError as error:
@@ -90,9 +90,9 @@ def encode_query(query: Mapping[str, str | list[str]]) -> str:
 
 
 def encode_json(value: Any) -> bytes:
-    """JSON as Go writes it: no spaces, UTF-8, angle brackets and ampersands escaped. Raises ContentInvalid.
+    """Encode JSON like Go: compact UTF-8, with angle brackets and ampersands escaped. Raises ContentInvalid.
 
-    Every body goes through here, so nothing is sent, and stored, as anything but what was given.
+    Every JSON body is encoded here, so no value is altered on its way to the server.
     """
     try:
         return escape_markup(write_json(value)).encode()
@@ -110,14 +110,14 @@ def _unfit(value: Any) -> ContentInvalid:
 
 
 def escape_markup(text: str) -> str:
-    """Escape what Go's encoder escapes; these characters occur only inside JSON's strings."""
+    """Escape the characters that Go's JSON encoder escapes. They can occur only inside JSON strings."""
     for character in "<>&\u2028\u2029":
         text = text.replace(character, f"\\u{ord(character):04x}")
     return text
 
 
 def curl_command(request: Request, program: str) -> str:
-    """The request as a curl command. The token is fetched by the command, never printed."""
+    """Format a request as a curl command. The command fetches the token itself, so the token is never printed."""
     parts = ["curl"]
     if request.method != "GET":
         parts.append(f"-X {request.method}")

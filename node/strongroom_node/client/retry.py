@@ -1,4 +1,4 @@
-"""When and how long the client waits before it asks again."""
+"""The client's retry policy and backoff."""
 
 from collections.abc import Mapping
 from email.utils import parsedate_to_datetime
@@ -8,20 +8,21 @@ from strongroom_node.client.request import Reply
 DELAY_SECONDS_MIN = 1.0
 DELAY_SECONDS_MAX = 1.5
 TOLD_SECONDS_MAX = 3600.0
-"""The longest pause before a retry: with a longer one, the command would seem to hang."""
+"""Upper bound on a Retry-After delay; with a longer one, the command would seem to hang."""
 
 NOT_RETRYABLE = 501
 
 
 def is_retryable(reply: Reply) -> bool:
-    """412 (a standby that has not seen a write yet), 429 and every 5xx but 501."""
+    """Return whether to retry: on 412 (a standby has not applied a write yet), 429 and every 5xx except 501."""
     return reply.status in {412, 429} or (reply.status >= 500 and reply.status != NOT_RETRYABLE)
 
 
 def delay_seconds(attempt: int, reply: Reply | None = None) -> float:
-    """Seconds before attempt `attempt + 1`: what a 429 or 503 asks for, as Vault's client waits.
+    """Return the delay in seconds before attempt `attempt + 1`.
 
-    Without such a word one second, doubled each time, never over a second and a half.
+    Like Vault's client, honor the Retry-After header of a 429 or 503. Otherwise back off exponentially from 1 second,
+    capped at 1.5 seconds.
     """
     if reply is not None and reply.status in {429, 503}:
         seconds = _told_seconds({name.lower(): value for name, value in reply.headers.items()})
@@ -31,7 +32,7 @@ def delay_seconds(attempt: int, reply: Reply | None = None) -> float:
 
 
 def _told_seconds(headers: Mapping[str, str]) -> float | None:
-    """The seconds of Retry-After (RFC 9110, section 10.2.3), a date by the server's own clock; None without it."""
+    """Return Retry-After (RFC 9110, section 10.2.3) in seconds, or None. A date is relative to the Date header."""
     given = headers.get("retry-after", "").strip()
     if given.isascii() and given.isdigit():
         return float(given[:9])

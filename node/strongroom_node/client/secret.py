@@ -1,4 +1,4 @@
-"""The envelope of an answer, as `{"request_id": ..., "data": {...}}`."""
+"""The response envelope: `{"request_id": ..., "data": {...}}`."""
 
 from typing import Any, NamedTuple
 
@@ -6,7 +6,7 @@ Body = dict[str, Any]
 
 
 class Secret(NamedTuple):
-    """One answer, taken apart. Absent parts are None, as `data: null` is."""
+    """A parsed response envelope. Absent and null sections are None."""
 
     request_id: str
     lease_id: str
@@ -19,11 +19,11 @@ class Secret(NamedTuple):
     mount_type: str = ""
 
     def __repr__(self) -> str:
-        """Without the contents, which are secrets."""
+        """Omit the contents, which are secret."""
         return f"<secret {self.request_id}>"
 
     def envelope(self) -> Body:
-        """The dictionary `-format=json` prints, keys in Vault's order."""
+        """Return the dict that `-format=json` prints, with keys in Vault's order."""
         body: Body = {
             "request_id": self.request_id,
             "lease_id": self.lease_id,
@@ -70,12 +70,12 @@ _WRAP_OMITTED_WHEN_EMPTY = "wrapped_accessor"
 
 
 def order_keys(body: Body, names: tuple[str, ...]) -> Body:
-    """The named keys in that order; absent ones are null, but for those Vault leaves out when empty."""
+    """Select the named keys in order. An absent key becomes null, unless Vault omits it when empty."""
     return {name: sort_keys(body.get(name)) for name in names if name != _WRAP_OMITTED_WHEN_EMPTY or body.get(name)}
 
 
 def sort_keys(value: Any) -> Any:
-    """The same value with every map's keys sorted, as Go prints maps."""
+    """Return a copy with the keys of every dict sorted, as Go prints maps."""
     if isinstance(value, dict):
         return {key: sort_keys(value[key]) for key in sorted(value)}
     if isinstance(value, list):
@@ -84,9 +84,9 @@ def sort_keys(value: Any) -> Any:
 
 
 def parse_secret(body: Body) -> Secret:
-    """The secret in a decoded answer; whatever is of another type counts as absent.
+    """Parse a decoded response body. A field of the wrong type counts as absent.
 
-    A body that has none of an envelope's parts (`sys/health`) is data itself, unless it has only errors.
+    A body without envelope fields, such as that of `sys/health`, becomes `data`, unless it contains only errors.
     """
     if not any(body.get(name) for name in ENVELOPE_KEYS) and set(body) - set(ENVELOPE_KEYS) - {"errors"}:
         body = {"data": body}

@@ -15,7 +15,7 @@ RESERVED_HEADER_PREFIX = "x-vault-"
 
 
 class Settings(NamedTuple):
-    """Connection settings. A named tuple, as dataclasses would cost the command line 10 ms at each start."""
+    """Connection settings. This is a named tuple because importing dataclasses adds 10 ms to each CLI start."""
 
     address: str = ADDRESS_DEFAULT
     namespace: str = ""
@@ -34,7 +34,7 @@ class Settings(NamedTuple):
     headers: tuple[tuple[str, str], ...] = ()
 
     def __repr__(self) -> str:
-        """Without headers, which can hold MFA credentials."""
+        """Omit the headers, which can hold MFA credentials."""
         return f"<settings for {shown_address(self.address)}>"
 
 
@@ -73,7 +73,7 @@ def _timeout(text: str) -> float:
 
 
 def _retries(text: str) -> int:
-    """Vault's command line does not retry unless configured to; only its Go library has a default of two."""
+    """Parse the retry count. The default is 0, as in Vault's CLI; only its Go library defaults to 2."""
     if not text:
         return 0
     try:
@@ -83,16 +83,16 @@ def _retries(text: str) -> int:
 
 
 def shown_address(address: str) -> str:
-    """An address without the user and the password that may stand in it."""
+    """Remove the user name and password, if any, from an address."""
     return re.sub("//[^/]*@", "//", address, count=1)
 
 
 def split_address(address: str) -> SplitResult:
-    """The parts of an http, https or unix address. Raises SettingsInvalid."""
+    """Split an http, https or unix address into its parts. Raises SettingsInvalid."""
     reason = "first path segment in URL cannot contain colon"
     try:
         parts = urlsplit(address)
-        _ = parts.port  # a port that is no number fails here
+        _ = parts.port  # raises for a non-numeric port
     except ValueError as error:
         parts, reason = SplitResult("", "", "", "", ""), str(error)
     if parts.scheme not in {"http", "https", "unix"} or not (parts.hostname or parts.scheme == "unix"):
@@ -103,7 +103,7 @@ def split_address(address: str) -> SplitResult:
 
 
 def check_header(name: str, value: str) -> None:
-    """Refuse a header a user may not set, or one that would break the request in two. Raises SettingsInvalid."""
+    """Raise SettingsInvalid for a reserved header, or for one that would allow request splitting."""
     if name.lower().startswith(RESERVED_HEADER_PREFIX):
         raise SettingsInvalid(
             f"failed to setup Headers[{name}]: Header starting by 'X-Vault-' are for internal usage only",
@@ -113,5 +113,5 @@ def check_header(name: str, value: str) -> None:
 
 
 def is_header_value(value: str) -> bool:
-    """True if `value` has only printable characters of Latin-1."""
+    """Return whether `value` contains only printable Latin-1 characters."""
     return value.isprintable() and all(ord(character) < 256 for character in value)

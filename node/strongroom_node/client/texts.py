@@ -1,11 +1,11 @@
-"""Text out of bytes that people saved: nothing is replaced, and what cannot be read is named with its line."""
+"""Strict decoding of users' files: no byte is replaced, and errors name the line."""
 
 import codecs
 from typing import Final
 
 _MARKS: Final = (
     (codecs.BOM_UTF8, "UTF-8"),
-    (codecs.BOM_UTF32_LE, "UTF-32"),  # before UTF-16, whose mark is the beginning of this one
+    (codecs.BOM_UTF32_LE, "UTF-32"),  # before UTF-16, whose BOM is a prefix of this one
     (codecs.BOM_UTF32_BE, "UTF-32"),
     (codecs.BOM_UTF16_LE, "UTF-16"),
     (codecs.BOM_UTF16_BE, "UTF-16"),
@@ -13,14 +13,14 @@ _MARKS: Final = (
 
 
 def marked_encoding(content: bytes) -> str:
-    """The encoding that a byte-order mark at the beginning names; empty without one."""
+    """Return the encoding indicated by a leading byte-order mark, or an empty string without one."""
     return next((name for mark, name in _MARKS if content.startswith(mark)), "")
 
 
 def decode_document(content: bytes, name: str) -> str:
-    """The text of a policy, of JSON, of PEM: in the encoding that its byte-order mark names, else in UTF-8.
+    """Decode a policy, JSON or PEM document in the encoding of its byte-order mark, or else as UTF-8.
 
-    Raises ValueError, with the file, the line and the cause.
+    Raises ValueError with the file, the line and the cause.
     """
     marked = marked_encoding(content)
     try:
@@ -28,7 +28,7 @@ def decode_document(content: bytes, name: str) -> str:
     except UnicodeDecodeError as error:
         raise ValueError(_reason(error, name, marked or "UTF-8")) from error
     if "\r" in text and "\n" not in text:
-        text = text.replace("\r", "\n")  # else a comment in the first line would be all there is
+        text = text.replace("\r", "\n")  # otherwise a comment on the first line would swallow the rest
     if "\x00" in text:
         line = text.count("\n", 0, text.index("\x00")) + 1
         raise ValueError(f"{name} is no text in UTF-8: line {line} has a zero byte")
@@ -36,7 +36,7 @@ def decode_document(content: bytes, name: str) -> str:
 
 
 def decode_value(content: bytes, name: str) -> str:
-    """Bytes that are to be kept as they are, which UTF-8 alone allows. Raises ValueError as decode_document does."""
+    """Decode a value that must stay byte-exact, which only UTF-8 allows. Raises ValueError like `decode_document`."""
     try:
         return content.decode("utf-8")
     except UnicodeDecodeError as error:

@@ -1,4 +1,4 @@
-"""Keeps the user's token: in `~/.vault-token`, or in the program that `~/.vault` names."""
+"""Token helpers: store the user's token in `~/.vault-token`, or with the program configured in `~/.vault`."""
 
 import os
 from collections.abc import Mapping
@@ -20,25 +20,25 @@ class TokenHelperFailed(ClientError):
 
 
 class TokenHelper(Protocol):
-    """Keeps the token of a login for the next commands."""
+    """Storage for the login token, which later commands use."""
 
     def get(self) -> str:
-        """The stored token; empty when there is none."""
+        """Return the stored token, or an empty string if there is none."""
         ...
 
     def store(self, token: str) -> None:
-        """Keep the token."""
+        """Store the token."""
         ...
 
 
 class FileTokenHelper:
-    """A file only its owner can read, replaced in one step so that a crash leaves the old token or the new one."""
+    """A token file readable only by its owner. It is replaced atomically, so a crash leaves the old or new token."""
 
     def __init__(self, path: str) -> None:
         self.path = path
 
     def get(self) -> str:
-        """The file's contents, stripped; the file may have been written by an editor or by a shell of Windows."""
+        """Return the file's stripped contents. An editor or a Windows shell may have written the file."""
         try:
             with open(self.path, "rb") as file:  # noqa: PTH123  -- pathlib costs 5 ms at each start
                 token = decode_document(file.read(TOKEN_BYTES_MAX), self.path).strip()
@@ -68,18 +68,18 @@ class ProgramTokenHelper:
         self._environment = dict(environment)
 
     def get(self) -> str:
-        """The output of the program."""
+        """Run the program and return the token that it prints."""
         return self._run("get").decode("utf-8", "replace").strip()
 
     def store(self, token: str) -> None:
-        """Hand the token over on standard input."""
+        """Pass the token to the program on standard input."""
         self._run("store", token.encode())
 
     def _run(self, verb: str, given: bytes = b"") -> bytes:
         import subprocess  # noqa: PLC0415  -- heavy, and external helpers are rare
 
         try:
-            done = subprocess.run(  # noqa: S603  -- no shell; the user's own file names the program
+            done = subprocess.run(  # noqa: S603  -- no shell; the user's own configuration names the program
                 [self.path, verb],
                 input=given,
                 capture_output=True,
@@ -95,7 +95,7 @@ class ProgramTokenHelper:
 
 
 def token_helper(environment: Mapping[str, str]) -> TokenHelper:
-    """The helper the user's configuration names, else the token file. Raises TokenHelperFailed."""
+    """Return the token helper from the user's configuration, or else the token file. Raises TokenHelperFailed."""
     home = environment.get("HOME", "") or os.path.expanduser("~")  # noqa: PTH111  -- pathlib costs 5 ms
     path = variable(environment, "CONFIG_PATH") or os.path.join(home, CONFIG_FILE)  # noqa: PTH118
     program = _configured_program(path)
@@ -113,7 +113,7 @@ def _configured_program(path: str) -> str:
         return ""
     except OSError as error:
         raise TokenHelperFailed(f"error reading {path}: {error.strerror}") from error
-    from strongroom_node.hcl import Literal, parse  # noqa: PLC0415  -- heavy, and few have the file
+    from strongroom_node.hcl import Literal, parse  # noqa: PLC0415  -- slow to import, and the file is rare
 
     try:
         found = parse(decode_document(content, path)).find("token_helper")

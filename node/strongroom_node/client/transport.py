@@ -1,4 +1,4 @@
-"""Opens connections: plain, TLS, unix socket, through a proxy."""
+"""Client connections: plaintext, TLS, Unix socket, or through a proxy."""
 
 import http.client
 import os
@@ -32,7 +32,7 @@ class UnixConnection(http.client.HTTPConnection):
 
 
 def called(connection: http.client.HTTPConnection) -> str:
-    """The place that a connection is opened to, which may be a proxy, as Go's client writes it."""
+    """Format the address being dialed, which may be a proxy's, as Go's client does."""
     if isinstance(connection, UnixConnection):
         return f"unix {connection.path}"
     return f"tcp {connection.host}:{connection.port}"
@@ -49,7 +49,7 @@ class TLSConnection(http.client.HTTPConnection):
         self._name = name or host
 
     def connect(self) -> None:
-        """Open the socket and shake hands."""
+        """Open the socket and perform the TLS handshake."""
         super().connect()
         self.sock = self._context.wrap_socket(self.sock, server_hostname=self._name)
 
@@ -64,7 +64,10 @@ class Target(NamedTuple):
 def open_connection(
     target: Target, settings: Settings, load_tls: Callable[[Settings], ssl.SSLContext] = tls_context
 ) -> tuple[http.client.HTTPConnection, Mapping[str, str] | None]:
-    """Create a connection to the target, with the headers for a plain proxy; None if the request needs no proxy."""
+    """Create a connection to the target, and return it with the proxy headers.
+
+    The headers are None unless the request goes to a proxy in plaintext.
+    """
     timeout = settings.timeout_seconds
     if target.socket_path:
         return UnixConnection(target.socket_path, timeout), None
@@ -85,7 +88,7 @@ def open_connection(
 
 
 def credentials_of(address: SplitResult) -> str:
-    """What a header says for the user and the password in an address."""
+    """Return the Basic authentication header value for the user name and password in an address."""
     given = f"{unquote(address.username or '')}:{unquote(address.password or '')}".encode()
     return f"Basic {b64encode(given).decode()}"
 
@@ -95,7 +98,7 @@ def _proxy(settings: Settings, url: SplitResult) -> SplitResult | None:
     if not text:
         if not any(os.environ.get(name) for name in (f"{url.scheme}_proxy", f"{url.scheme}_proxy".upper())):
             return None
-        from urllib.request import getproxies_environment  # noqa: PLC0415  -- heavy, and hardly anybody has a proxy
+        from urllib.request import getproxies_environment  # noqa: PLC0415  -- slow to import; proxies are rare
 
         from strongroom_node.sdk.proxies import proxy_for  # noqa: PLC0415
 

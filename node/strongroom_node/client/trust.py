@@ -1,4 +1,4 @@
-"""Certificates and keys of TLS, from files as people save them. What cannot be used is named with its cause."""
+"""Loading of TLS certificates and keys from users' files. Errors name the file and the cause."""
 
 import os
 import ssl
@@ -9,11 +9,11 @@ from strongroom_node.client.settings import Settings
 from strongroom_node.client.texts import decode_document, marked_encoding
 
 _SEQUENCE: Final = b"\x30"
-"""The first byte of DER; PEM never begins so."""
+"""The first byte of DER data; PEM never starts with it."""
 
 
 def tls_context(settings: Settings) -> ssl.SSLContext:
-    """A TLS 1.2+ client context. A given CA replaces the system's. Raises SettingsInvalid."""
+    """Create a TLS 1.2+ client context. A configured CA replaces the system's CAs. Raises SettingsInvalid."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     if settings.skip_verify:
@@ -45,12 +45,12 @@ def _load_authorities(context: ssl.SSLContext, settings: Settings) -> None:
 
 
 def _trust(context: ssl.SSLContext, path: str) -> None:
-    """Trust the certificates of a file: PEM, also with a byte-order mark or old line ends, or DER."""
+    """Trust the certificates in a file: DER, or PEM, which may have a byte-order mark or CR line endings."""
     content = _read(path)
     try:
         if content.startswith(_SEQUENCE):
             context.load_verify_locations(cadata=content)
-        elif marked_encoding(content):  # OpenSSL would pass over the first certificate, or all
+        elif marked_encoding(content):  # OpenSSL would skip the first certificate, or all of them
             context.load_verify_locations(cadata=_plain(_text(content, path)))
         elif b"\r" in content and b"\n" not in content:
             context.load_verify_locations(cadata=_plain(content.replace(b"\r", b"\n").decode("latin-1")))
@@ -63,8 +63,8 @@ def _trust(context: ssl.SSLContext, path: str) -> None:
 
 
 def _load_own(context: ssl.SSLContext, cert: str, key: str) -> None:
-    """Load the client's certificate and key, which OpenSSL reads from files alone."""
-    from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_in  # noqa: PLC0415  -- few have a certificate
+    """Load the client certificate and key, which OpenSSL can read only from files."""
+    from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_in  # noqa: PLC0415  -- rarely needed
 
     for path, wanted in ((cert, CERTIFICATE), (key, KEY)):
         content = _read(path)
@@ -86,7 +86,7 @@ def _load_own(context: ssl.SSLContext, cert: str, key: str) -> None:
 
 
 def _read(path: str) -> bytes:
-    """The content of a file; empty for a pipe, which can be read only once. Raises SettingsInvalid."""
+    """Read a file, but return no bytes for a pipe, which can be read only once. Raises SettingsInvalid."""
     if os.path.exists(path) and not os.path.isfile(path):  # noqa: PTH110, PTH113  -- pathlib costs 5 ms
         return b""
     try:
@@ -104,12 +104,12 @@ def _text(content: bytes, path: str) -> str:
 
 
 def _plain(text: str) -> str:
-    """PEM as the library takes it: comments may have any characters, the rest is ASCII."""
+    """Drop non-ASCII characters, which `ssl` rejects and which PEM can contain only in comments."""
     return text.encode("ascii", "ignore").decode()
 
 
 def _untrusted(text: str, name: str) -> SettingsInvalid:
-    from strongroom_node.sdk.pem_files import CERTIFICATE, fault_in  # noqa: PLC0415  -- only mistakes need it
+    from strongroom_node.sdk.pem_files import CERTIFICATE, fault_in  # noqa: PLC0415  -- needed only for errors
 
     return _refused(fault_in(text.encode(errors="replace"), name, CERTIFICATE) or f"{name}: the certificate is damaged")
 

@@ -17,11 +17,11 @@ _SIOCGIFADDR: Final = 0x8915
 
 
 class AddressInvalid(ValueError):
-    """The text is no address, or its template finds none."""
+    """The address is malformed, or its template matches no address."""
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Host and port of `host:port`, `[v6]:port`, `:port`, or a host alone (port 8200). Raises AddressInvalid."""
+    """Split `host:port`, `[v6]:port`, `:port` or a bare host (port 8200) into host and port. Raises AddressInvalid."""
     host, separator, port = address.rpartition(":")
     if not separator or (":" in host and not host.endswith("]")):
         host, port = address, str(API_PORT)
@@ -32,7 +32,7 @@ def split_address(address: str) -> tuple[str, int]:
 
 
 def local_addresses() -> dict[str, str]:
-    """IPv4 address of every network interface that has one, by interface name."""
+    """Return the IPv4 address of every network interface that has one, by interface name."""
     found: dict[str, str] = {}
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         for _, name in socket.if_nameindex():
@@ -68,6 +68,6 @@ def expand_template(address: str, interfaces: Callable[[], Mapping[str, str]] = 
 
 
 def _is_private(address: str) -> bool | None:
-    """None for loopback and link-local addresses, which are neither."""
+    """Return whether an address is private, or None for loopback and link-local ones, which are not public either."""
     parsed = ipaddress.ip_address(address)
     return None if parsed.is_loopback or parsed.is_link_local else parsed.is_private

@@ -12,7 +12,7 @@ KNOWN_STORAGE_TYPES: Final = frozenset({
     "foundationdb", "gcs", "inmem", "manta", "mssql", "mysql", "oci", "postgresql", "raft", "s3", "spanner", "swift",
     "zookeeper",
 })  # fmt: skip
-"""The types of Vault and OpenBao, to distinguish a missing type from a misspelt one in messages."""
+"""The storage types of Vault and OpenBao, so that messages can distinguish an unsupported type from a typo."""
 
 BLOCKS: Final = frozenset(
     {
@@ -28,7 +28,7 @@ BLOCKS: Final = frozenset(
         "sentinel",
     }
 )
-"""Top-level blocks that are read past."""
+"""Top-level blocks that are parsed but ignored."""
 
 SETTINGS: Final = frozenset(
     {
@@ -65,7 +65,7 @@ SETTINGS: Final = frozenset(
         "unsafe_relative_paths",
     }
 )
-"""Top-level settings without effect; one that was given gets a notice unless it asks for nothing."""
+"""Top-level settings without effect. Setting one to a non-empty value produces a notice."""
 
 LISTENER_PREFIXES: Final = (
     "chroot_namespace",
@@ -84,9 +84,9 @@ RAFT_PREFIXES: Final = (
     "raft_",
     "snapshot_interval",
 )
-"""Settings inside stanzas without effect, by what their names begin with."""
+"""Name prefixes of the settings inside stanzas that have no effect."""
 
 
 def has_seal(kind: str) -> bool:
-    """Whether a seal type is built in or installed."""
+    """Return whether a seal type is built in or installed."""
     return kind in SEAL_TYPES or bool(entry_points(group=seals.ENTRY_POINT_GROUP, name=kind))

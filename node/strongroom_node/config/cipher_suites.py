@@ -1,4 +1,4 @@
-"""Names of cipher suites, as Go and Vault write them: which are offered, and which were once."""
+"""Supported and retired TLS cipher suites, under the names that Go and Vault use."""
 
 from typing import Final
 
@@ -12,10 +12,10 @@ OFFERED: Final = {
     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "ECDHE-ECDSA-CHACHA20-POLY1305",
     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256": "ECDHE-ECDSA-CHACHA20-POLY1305",
 }
-"""Those of TLS 1.2 that can be chosen, to OpenSSL's names."""
+"""The configurable TLS 1.2 suites, mapped to OpenSSL's names."""
 
 OF_TLS_13: Final = frozenset({"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"})
-"""They are always offered, in Go too."""
+"""The TLS 1.3 suites, which are always enabled, as in Go."""
 
 RETIRED: Final = frozenset(
     f"TLS_{exchange}_WITH_{cipher}"
@@ -30,4 +30,4 @@ RETIRED: Final = frozenset(
         *(("AES_256_CBC_SHA256", "AES_128_GCM_SHA256", "AES_256_GCM_SHA384") if exchange == "RSA" else ()),
     )
 )
-"""Without forward secrecy, or without an AEAD. Guides from their time still name them beside good ones."""
+"""Suites without forward secrecy or without an AEAD. Older guides still list them together with secure ones."""

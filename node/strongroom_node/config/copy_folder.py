@@ -1,4 +1,4 @@
-"""Choose the folder of a node whose `storage "postgresql"` has no `path`."""
+"""The default local directory of a node whose `storage "postgresql"` has no `path`."""
 
 import fcntl
 import hashlib
@@ -28,7 +28,7 @@ def with_copy_folder(config: ServerConfig, environ: Mapping[str, str]) -> Server
 
 
 def claim_folder(folder: Path, config: ServerConfig) -> None:
-    """Record that this node uses the folder of earlier releases, so that no other node picks it while it is stopped."""
+    """Claim the legacy directory for this node, so that no other node picks it while this one is stopped."""
     if folder == _locate_legacy_folder():
         replace_file(folder / _OWNER_FILE, _hash_node(config).encode())
 
@@ -40,7 +40,7 @@ def _choose_folder(config: ServerConfig, environ: Mapping[str, str]) -> Path:
         return _CONTAINER_FOLDER
     legacy, node = _locate_legacy_folder(), _hash_node(config)
     own = legacy.with_name(f"{legacy.name}-{node}")
-    # The legacy folder may hold undelivered audit records, so the first node that finds it free keeps it.
+    # The legacy directory may hold undelivered audit records, so the first node that finds it free keeps it.
     return legacy if not own.exists() and _is_available(legacy, node) else own
 
 
@@ -61,7 +61,7 @@ def _hash_node(config: ServerConfig) -> str:
 
 
 def _is_available(folder: Path, node: str) -> bool:
-    """Return whether a folder exists and is claimed by `node`, or is neither claimed nor open in another process."""
+    """Return whether a directory exists and is claimed by `node`, or is unclaimed and not in use by any process."""
     try:
         if (folder / _OWNER_FILE).exists():
             return (folder / _OWNER_FILE).read_bytes() == node.encode()

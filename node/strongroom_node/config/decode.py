@@ -1,4 +1,4 @@
-"""From a block of the text to the fields of a dataclass, each declared once with its type and default."""
+"""Decoding of HCL blocks into dataclass fields, each declared once with its type and default."""
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import field, fields
@@ -8,7 +8,7 @@ from strongroom_node.config.report import Report
 from strongroom_node.hcl import Block, HCLError, ListValue, ObjectValue, Value, blocks
 
 Readers: TypeAlias = Mapping[str, tuple[str, Callable[[str, Value], Any]]]
-"""Name in the text to (field, one of the functions of `values`)."""
+"""Maps a setting's name to its field name and its reader from `values`."""
 
 _READ: Final = "read"
 _ALIASES: Final = "aliases"
@@ -22,7 +22,7 @@ def setting(
     aliases: tuple[str, ...] = (),
     is_secret: bool = False,
 ) -> Any:
-    """Declare a field of a configuration dataclass; a secret one is not shown by `repr` nor when sanitized."""
+    """Declare a field of a configuration dataclass. A secret field is hidden from `repr` and sanitized output."""
     metadata = {_READ: read, _ALIASES: aliases, _SECRET: is_secret}
     if isinstance(default, (dict, list)):
         made = type(default)
@@ -31,7 +31,7 @@ def setting(
 
 
 def readers_of(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], Any]]]:
-    """Every name a block may hold to (field, reader)."""
+    """Return the field name and reader for every setting name and alias of a dataclass."""
     found: dict[str, tuple[str, Callable[[str, Value], Any]]] = {}
     for declared in fields(kind):
         read = declared.metadata.get(_READ)
@@ -42,7 +42,7 @@ def readers_of(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], A
 
 
 def secret_names(kind: type[Any]) -> frozenset[str]:
-    """Names of the fields that hold secrets."""
+    """Return the names of the fields that hold secrets."""
     return frozenset(declared.name for declared in fields(kind) if declared.metadata.get(_SECRET))
 
 
@@ -52,10 +52,10 @@ def decode(
     report: Report,
     inner: Collection[str] = (),
 ) -> dict[str, Any]:
-    """The given fields of a block. `inner` are names of blocks the caller reads itself.
+    """Decode the settings of a block into field values. `inner` names the nested blocks that the caller decodes.
 
-    Names are known in any case, as in Vault. One that nobody knows gives a notice, a value of the wrong type raises
-    HCLError; of a name that is repeated the last counts.
+    Names are case-insensitive, as in Vault. An unknown name produces a notice, and a value of the wrong type raises
+    HCLError. If a name is repeated, the last value wins.
     """
     made: dict[str, Any] = {}
     for item in block.items:
@@ -72,12 +72,12 @@ def decode(
 
 
 def spellings(parent: ObjectValue, name: str) -> list[str]:
-    """The spellings of a known name in a block, which may differ in case; each once, in order."""
+    """Return the distinct case variants of a name that occur in a block, in source order."""
     return list(dict.fromkeys(item.name for item in parent.items if item.name.lower() == name))
 
 
 def stanzas(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
-    """Every block of a name. Raises HCLError if something else stands there."""
+    """Yield every block called `name`. Raises HCLError if an item of that name is not a block."""
     for spelled in spellings(parent, name):
         for item in parent.named(spelled):
             parts = item.value.items if isinstance(item.value, ListValue) else (item.value,)

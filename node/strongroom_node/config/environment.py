@@ -1,4 +1,4 @@
-"""Environment variables that count more than the files. `BAO_` names come before `VAULT_` names."""
+"""Environment variables that override the configuration files. `BAO_` names take precedence over `VAULT_` names."""
 
 from collections.abc import Callable, Container, Mapping
 from dataclasses import replace
@@ -41,9 +41,9 @@ _RAFT: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = {
 def apply_environment(
     config: ServerConfig, environ: Mapping[str, str], passed_over: Container[str] = ()
 ) -> ServerConfig:
-    """The configuration with what the environment says. Raises ConfigInvalid, which names the variable.
+    """Return the configuration with environment overrides applied. Raises ConfigInvalid, naming the variable.
 
-    Settings in `passed_over` keep what the files say.
+    Settings in `passed_over` keep their values from the files.
     """
     changes: dict[str, Any] = {}
     for name, target in _SCALARS.items():
@@ -66,7 +66,7 @@ def apply_environment(
 
 
 def value_of(name: str, text: str, read: Callable[[str, Value], Any]) -> Any:
-    """The value of a variable or a flag, read as in a file. Raises ConfigInvalid, which names it."""
+    """Parse the value of a variable or flag as if it were in a file. Raises ConfigInvalid, naming the source."""
     try:
         return read(name, Literal(Kind.STRING, text, text, Position(1, 1)))
     except HCLError as error:
@@ -95,7 +95,7 @@ def _storage(storage: StorageConfig, environ: Mapping[str, str]) -> StorageConfi
 
 
 def _seals(seals: tuple[SealConfig, ...], kind: str) -> tuple[SealConfig, ...]:
-    """The stanza of that type if there is one, else a bare one: its settings come from its own variables."""
+    """Select the enabled stanza of a type, or an empty one that its variables will fill. Keep disabled stanzas."""
     chosen = [seal for seal in seals if seal.type == kind and not seal.disabled]
     others = [seal for seal in seals if seal.disabled]
     return (*(chosen or [SealConfig(kind)]), *others)

@@ -1,4 +1,4 @@
-"""Suggestions for misspelt names. Pure."""
+"""Suggestions for misspelled names. No I/O."""
 
 from collections.abc import Iterable
 
@@ -6,12 +6,12 @@ from strongroom_node.hcl import Item
 
 
 def hint_for(item: Item, known: Iterable[str]) -> str:
-    """A sentence about the likely mistake, or nothing."""
+    """Return a hint about the likely mistake, or an empty string."""
     names = sorted(known)
     for key in item.keys[1:]:
         if key.text.lower() in names and key.position.line > item.position.line:
             return f"{key.text} in line {key.position.line} was read as a part of it; a comment begins with #"
-    from difflib import get_close_matches  # noqa: PLC0415 -- a right configuration does not need it
+    from difflib import get_close_matches  # noqa: PLC0415 -- a valid configuration does not need it
 
     close = get_close_matches(item.name.lower(), names, 1, 0.75)
     return f"did you mean {close[0]}?" if close else ""

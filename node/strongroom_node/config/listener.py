@@ -14,7 +14,7 @@ from strongroom_node.config.values import Network
 from strongroom_node.hcl import Block, HCLError, Position, to_plain
 
 REQUEST_BYTES_MAX: Final = 33_554_432
-"""Vault's default; 0 in the text means it, a negative number no limit."""
+"""Vault's default request size limit. A configured 0 selects it, and a negative value means no limit."""
 
 _TLS_VERSIONS: Final = ("tls10", "tls11", "tls12", "tls13")
 _PROXY_BEHAVIORS: Final = ("", "use_always", "allow_authorized", "deny_unauthorized")
@@ -59,9 +59,9 @@ class ListenerConfig:
     max_request_size: int = setting(values.size, REQUEST_BYTES_MAX)
     max_request_json_memory: int = setting(values.size, 0)
     max_request_json_strings: int = setting(values.whole, 0)
-    """0: the listener's own bounds, which let through what Vault takes; negative: none."""
+    """0 selects the listener's default limits, which accept whatever Vault accepts; a negative value means no limit."""
     max_request_duration: float = setting(values.duration, 0.0)
-    """0: the server's `default_max_request_duration`."""
+    """0 selects the server's `default_max_request_duration`."""
     http_read_timeout: float = setting(values.duration, 30.0)
     http_read_header_timeout: float = setting(values.duration, 10.0)
     http_write_timeout: float = setting(values.duration, 0.0)
@@ -78,9 +78,9 @@ class ListenerConfig:
     tls_client_ca_file: str = setting(values.text, "")
     tls_disable_client_certs: bool = setting(values.boolean, default=False)
     tls_pki_path: str = setting(values.text, "")
-    """Where this cluster signs the listener's certificate, as `pki/sign/node`. Takes the place of the two files."""
+    """Path in this cluster that signs the listener's certificate, such as `pki/sign/node`. Replaces the two files."""
     tls_pki_names: tuple[str, ...] = setting(values.texts, ())
-    """Host names and addresses in that certificate."""
+    """Host names and IP addresses for the certificate signed at `tls_pki_path`."""
     tls_acme_cache_path: str = setting(values.text, "")
     tls_acme_ca_directory: str = setting(values.text, "")
     tls_acme_test_ca_directory: str = setting(values.text, "")
@@ -118,7 +118,7 @@ class ListenerConfig:
     redact_version: bool = setting(values.boolean, default=False)
 
     socket_mode: int = setting(values.octal, 0)
-    """0: whatever the umask leaves."""
+    """0 leaves the mode to the umask."""
     socket_user: str = setting(values.text, "")
     socket_group: str = setting(values.text, "")
 
@@ -130,12 +130,12 @@ class ListenerConfig:
 
     @property
     def host(self) -> str:
-        """The host that a TCP listener binds; empty for every address."""
+        """Return the host that a TCP listener binds, or an empty string for all interfaces."""
         return split_address(self.address)[0]
 
     @property
     def port(self) -> int:
-        """The port a TCP listener binds."""
+        """Return the port that a TCP listener binds."""
         return split_address(self.address)[1]
 
 
@@ -151,7 +151,7 @@ _HIDDEN: Final = frozenset({"tls_acme_eab_mac_key"})
 
 
 def decode_listener(block: Block, report: Report) -> ListenerConfig:
-    """Read one stanza. Raises HCLError."""
+    """Decode one `listener` stanza. Raises HCLError."""
     given = decode(_READERS, block.body, report, _INNER)
     for name, kind in _INNER.items():
         for inner in stanzas(block.body, name, labels=0):
@@ -175,7 +175,7 @@ def decode_listener(block: Block, report: Report) -> ListenerConfig:
 
 
 def _offered(suites: tuple[str, ...], block: Block, report: Report) -> tuple[str, ...]:
-    """The suites without obsolete ones, which are reported. Raises HCLError for unknown names, and if none is left."""
+    """Drop retired suites with a warning. Raises HCLError for an unknown name, or if no suite is left."""
     value = block.body.find("tls_cipher_suites")
     position = block.position if value is None else value.position
     names = tuple(suite.strip() for suite in suites)
@@ -246,7 +246,7 @@ def _uses_acme(made: ListenerConfig) -> bool:
 
 
 def _filled(made: ListenerConfig) -> ListenerConfig:
-    """With templates expanded, 0 limits replaced and the cluster's address beside the listener's."""
+    """Expand address templates, and fill in the default request size limit and cluster address (the next port)."""
     if made.type == "unix":
         return made
     address = expand_template(made.address)

@@ -1,4 +1,4 @@
-"""Sources to one `ServerConfig`: merge in order, then the environment, then checks."""
+"""Loading of a `ServerConfig`: merge the sources in order, apply the environment, then validate."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -39,12 +39,12 @@ _LOCKOUT: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """A configuration and what its writer should know about it."""
+    """A loaded configuration with its notices for the operator."""
 
     config: ServerConfig
     notices: tuple[Notice, ...]
     given: Mapping[str, Place]
-    """The place of each top-level setting that was given."""
+    """The source location of each top-level setting that was specified."""
 
 
 @dataclass(slots=True)
@@ -67,10 +67,10 @@ def load(
     *,
     is_reload: bool = False,
 ) -> Loaded:
-    """Read files, folders and the environment, over `base` if there is one (the development server's).
+    """Load files, directories and the environment, on top of `base` (the dev server's configuration) if provided.
 
-    On a reload the log level of the files counts more than that of the environment, as in Vault: else nobody
-    could change it in a running server. Raises ConfigInvalid.
+    On a reload, the log level in the files takes precedence over the environment, as in Vault; otherwise it could not
+    be changed on a running server. Raises ConfigInvalid.
     """
     return merge(read_sources(paths, environ), environ, base, is_reload=is_reload)
 
@@ -78,7 +78,7 @@ def load(
 def merge(
     sources: Sequence[Source], environ: Mapping[str, str], base: ServerConfig | None = None, *, is_reload: bool = False
 ) -> Loaded:
-    """One configuration out of sources, the later winning. Raises ConfigInvalid."""
+    """Merge sources into one configuration; later sources take precedence. Raises ConfigInvalid."""
     base = base or ServerConfig()
     start = Place("the built-in configuration")
     state = _Merge(listeners=[(listener, start) for listener in base.listeners], seals=list(base.seals))
@@ -93,7 +93,7 @@ def merge(
 
 
 def _finished(state: _Merge, base: ServerConfig, environ: Mapping[str, str], *, is_reload: bool) -> Loaded:
-    """The merged configuration with the environment over it, checked. Raises ConfigInvalid."""
+    """Apply the environment to the merged settings and validate the result. Raises ConfigInvalid."""
     config = replace(
         base,
         **state.scalars,
@@ -111,7 +111,7 @@ def _finished(state: _Merge, base: ServerConfig, environ: Mapping[str, str], *, 
 
 
 def _add_source(state: _Merge, source: Source) -> None:
-    """Put one source over what is there. Raises ConfigInvalid."""
+    """Merge one source into `state`. Raises ConfigInvalid."""
     report = Report(source.name)
     try:
         _add(state, source.tree, report)
@@ -122,7 +122,7 @@ def _add_source(state: _Merge, source: Source) -> None:
 
 
 def _add(state: _Merge, tree: ObjectValue, report: Report) -> None:
-    """Raises HCLError."""
+    """Merge the settings and stanzas of one document into `state`. Raises HCLError."""
     state.scalars |= decode(SCALARS, tree, report, _BLOCKS)
     _add_storage(state, tree, report)
     for block in stanzas(tree, "listener"):
@@ -143,7 +143,7 @@ def _add(state: _Merge, tree: ObjectValue, report: Report) -> None:
 
 
 def _put(state: _Merge, name: str, value: Any, report: Report, block: Block) -> None:
-    """Set the one stanza of a name. One that was there already is gone as a whole: what is not repeated is lost."""
+    """Set a stanza that can occur only once. It replaces an earlier one entirely; their settings are not merged."""
     earlier = state.given.get(name)
     if earlier is not None and state.scalars.get(name) != value:
         report.warn(f"{name} replaces the whole stanza at {earlier}", block.position)
@@ -152,7 +152,7 @@ def _put(state: _Merge, name: str, value: Any, report: Report, block: Block) -> 
 
 
 def _add_storage(state: _Merge, tree: ObjectValue, report: Report) -> None:
-    """A later source replaces the whole stanza; one source has only one, under whichever name."""
+    """Merge the storage stanzas. A later source replaces a stanza entirely; one source may define each only once."""
     seen: set[str] = set()
     for name, target in _STORAGE.items():
         for block in stanzas(tree, name):
@@ -170,7 +170,7 @@ def _add_lockout(state: _Merge, block: Block, report: Report) -> None:
 
 
 def _add_listener(state: _Merge, listener: ListenerConfig, place: Place) -> None:
-    """Append; one that binds the same address as an earlier one takes its place, which Vault could not bind twice."""
+    """Append a listener, or replace an earlier one with the same address, which could not be bound twice."""
     for index, (earlier, where) in enumerate(state.listeners):
         if (earlier.type, earlier.address) == (listener.type, listener.address):
             text = f"listener on {listener.address} replaces the one configured at {where}"
@@ -181,7 +181,7 @@ def _add_listener(state: _Merge, listener: ListenerConfig, place: Place) -> None
 
 
 def _with_addresses(config: ServerConfig) -> ServerConfig:
-    """Templates filled in; what stands in a storage stanza, as it did long ago, counts if nothing else is said."""
+    """Expand address templates. Legacy address settings in the storage stanza apply if the top level has none."""
     old: Mapping[str, Any] = config.storage.settings if config.storage is not None else {}
     try:
         return replace(
@@ -195,7 +195,10 @@ def _with_addresses(config: ServerConfig) -> ServerConfig:
 
 
 def _with_lease_ttls(config: ServerConfig, given: Mapping[str, Place]) -> ServerConfig:
-    """0 means the built-in value; a default that was not given follows a shorter maximum. Raises ConfigInvalid."""
+    """Resolve the lease TTLs. Raises ConfigInvalid if an explicit default exceeds the maximum.
+
+    0 selects the built-in value, and an unset default is capped at the maximum.
+    """
     longest = config.max_lease_ttl or LEASE_TTL_SECONDS
     default = config.default_lease_ttl or min(LEASE_TTL_SECONDS, longest)
     if default > longest:
@@ -206,7 +209,7 @@ def _with_lease_ttls(config: ServerConfig, given: Mapping[str, Place]) -> Server
 
 
 def _check(config: ServerConfig) -> None:
-    """Raise ConfigInvalid for a configuration with which no version could start, or this one cannot."""
+    """Raise ConfigInvalid if the configuration is invalid or needs a feature that this version lacks."""
     if config.storage is None:
         raise ConfigInvalid("A storage backend must be specified")
     _check_storage(config.storage)
@@ -220,7 +223,7 @@ def _at(place: Place | None) -> str:
 
 
 def _check_seals(seals: Sequence[SealConfig]) -> None:
-    """One seal, and perhaps the disabled one that a migration leaves."""
+    """Allow at most one enabled seal, plus one disabled seal as the source of a seal migration."""
     for seal in seals:
         if not availability.has_seal(seal.type):
             known = ", ".join(sorted(availability.SEAL_TYPES))

@@ -1,4 +1,4 @@
-"""Sentences about what was configured and has no effect yet, or not the expected one."""
+"""Notices about settings that have no effect, or an effect that the operator may not expect."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
@@ -14,7 +14,7 @@ _LOOPBACK = ("http://127.0.0.1", "http://[::1]", "http://localhost")
 
 
 def notices_of(config: ServerConfig, given: Mapping[str, Place]) -> list[Notice]:
-    """Everything the operator should know, by name. `given` are the settings that were written down."""
+    """Return all notices about a configuration. `given` holds the locations of the explicit settings."""
     return [*_top_level(config, given), *_inside(config), *_advice(config, given)]
 
 
@@ -30,7 +30,7 @@ def _top_level(config: ServerConfig, given: Mapping[str, Place]) -> Iterator[Not
 
 
 def _has_lock(config: ServerConfig) -> bool:
-    """Whether `ha_storage` says who may try to lead. Other storages find that out among themselves."""
+    """Return whether `ha_storage` provides the HA lock. With other storage types, the nodes elect a leader directly."""
     kinds = [stanza.type for stanza in (config.storage, config.ha_storage) if stanza is not None]
     return kinds == ["postgresql", "consul"]
 
@@ -88,7 +88,7 @@ def _static_advice(seal: SealConfig) -> Iterator[Notice]:
 
 
 def _changed(value: Any, prefixes: tuple[str, ...]) -> list[str]:
-    """Names of the fields that begin with one of the prefixes and differ from their defaults."""
+    """Return the names of the fields that start with one of the prefixes and differ from their defaults."""
     return [
         declared.name
         for declared in fields(value)

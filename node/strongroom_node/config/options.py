@@ -1,4 +1,4 @@
-"""The flags of the command `server`, as the server reads them."""
+"""The flags of the `server` command, as passed to the server."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -8,10 +8,10 @@ DEV_LISTEN_ADDRESS: Final = "127.0.0.1:8200"
 
 @dataclass(frozen=True, slots=True)
 class ServerOptions:
-    """The flags of `server`. An empty text or a zero means that the flag was not given.
+    """The flags of `server`. An empty string or a zero means that the flag was not set.
 
-    `config_paths` are files and folders in the order given. `dev_stores_token` says whether the root token of a dev
-    server goes to the token helper (`client.token_helper`).
+    `config_paths` lists files and directories in command-line order. `dev_stores_token` controls whether a dev server's
+    root token is stored with the token helper (`client.token_helper`).
     """
 
     config_paths: tuple[str, ...] = ()
@@ -33,5 +33,5 @@ class ServerOptions:
     dev_tls_sans: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
-        """Without the root token."""
+        """Omit the root token."""
         return f"<server options dev={self.dev} config={self.config_paths}>"

@@ -17,7 +17,7 @@ _PARAMETERS: Final[Mapping[str, Mapping[str, Callable[[str, Value], Any]]]] = {
 
 
 def decode_registration(block: Block, report: Report) -> dict[str, Mapping[str, Any]]:
-    """The settings of one stanza by its type; nothing for a type that nobody knows. Raises HCLError."""
+    """Decode one stanza into `{type: settings}`; an unknown type yields a warning and `{}`. Raises HCLError."""
     kind = block.labels[0].lower() if block.labels else ""
     if not kind:
         raise HCLError(block.position, "service_registration type must be specified")

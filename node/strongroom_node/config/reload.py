@@ -1,4 +1,4 @@
-"""The settings that a SIGHUP changes in a running server, and those that wait for a restart. Pure."""
+"""The settings that SIGHUP reloads in a running server, and those that need a restart. No I/O."""
 
 from dataclasses import dataclass, fields, replace
 from typing import Final
@@ -34,19 +34,19 @@ RELOADED_OF_LISTENER: Final = frozenset(
         "tls_pki_path",
     }
 )
-"""Settings of a listener that stays; the content of its certificate files is read again in any case."""
+"""Listener settings that a reload applies. Certificate files are reread even if their paths are unchanged."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reload:
-    """The result of comparing two configurations. Names are those of their settings."""
+    """The result of comparing two configurations. Settings are identified by name."""
 
     config: ServerConfig
     """The old configuration with the changes that need no restart."""
     changed: tuple[str, ...] = ()
     """Top-level settings whose new value is in `config`."""
     listeners: tuple[ListenerConfig, ...] = ()
-    """TCP listeners with TLS: read their certificates again."""
+    """The TCP listeners with TLS, whose certificates must be reloaded."""
     needs_restart: tuple[str, ...] = ()
     """Settings that differ and keep their old value."""
 
@@ -71,7 +71,7 @@ def plan_reload(old: ServerConfig, new: ServerConfig) -> Reload:
 
 
 def _listeners(old: ServerConfig, new: ServerConfig) -> tuple[tuple[ListenerConfig, ...], list[str]]:
-    """Running listeners with what they can take up, and the rest as `listener ADDRESS: SETTING`."""
+    """Return the running listeners with reloadable changes applied, and the rest as `listener ADDRESS: SETTING`."""
     wanted = {(listener.type, listener.address): listener for listener in new.listeners}
     kept: list[ListenerConfig] = []
     waiting: list[str] = []

@@ -1,4 +1,4 @@
-"""Messages about a configuration: notices to log, or the one error that stops the start."""
+"""Configuration diagnostics: notices to log, and the error that aborts startup."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -8,34 +8,34 @@ from strongroom_node.hcl import HCLError, Item, Position
 
 
 class ConfigInvalid(ValueError):
-    """The configuration cannot be used; the message begins with `FILE:LINE:COLUMN: ` where there is a place."""
+    """The configuration is invalid. The message starts with `FILE:LINE:COLUMN: ` if the location is known."""
 
     details: tuple[str, ...] = ()
-    """Sentences that may explain it: what was read, and what of it was not understood."""
+    """Context for the error: the sources that were read, and the warnings about them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A position in a named source. Without a position the whole source is meant."""
+    """A position in a named source, or the entire source if `position` is None."""
 
     source: str
     position: Position | None = None
 
     def __str__(self) -> str:
-        """`FILE:LINE:COLUMN`."""
+        """Return `FILE:LINE:COLUMN`."""
         return self.source if self.position is None else f"{self.source}:{self.position}"
 
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """A warning for the log: what was read but will not do what its writer may expect."""
+    """A warning for the log about a setting that may not do what the operator expects."""
 
     text: str
     place: Place | None = None
     hint: str = ""
 
     def __str__(self) -> str:
-        """The sentence, with its place."""
+        """Return the message with its location and hint."""
         where = "" if self.place is None else f" at {self.place}"
         return f"{self.text}{where}{self.hint and ': '}{self.hint}"
 
@@ -44,12 +44,12 @@ class Report:
     """Collects the notices of one source."""
 
     def __init__(self, source: str) -> None:
-        """`source` is the file's path or the variable's name."""
+        """Create a report for `source`, which is a file path or the name of an environment variable."""
         self.source = source
         self.notices: list[Notice] = []
 
     def place(self, position: Position) -> Place:
-        """A position of this source."""
+        """Return the location of a position in this source."""
         return Place(self.source, position)
 
     def warn(self, text: str, position: Position | None = None) -> None:
@@ -57,10 +57,10 @@ class Report:
         self.notices.append(Notice(text, Place(self.source, position)))
 
     def unknown(self, item: Item, known: Iterable[str]) -> None:
-        """Add the notice of a key that is none of the known ones, in Vault's words."""
+        """Add a notice about an unknown key, in Vault's wording."""
         text = f"unknown or unsupported field {item.name} found in configuration"
         self.notices.append(Notice(text, self.place(item.position), hint_for(item, known)))
 
     def invalid(self, error: HCLError) -> ConfigInvalid:
-        """The error that stops the start, with the place in front."""
+        """Convert an HCL error to the error that aborts startup, prefixed with its location."""
         return ConfigInvalid(f"{self.place(error.position)}: {error.reason}{error.hint}")

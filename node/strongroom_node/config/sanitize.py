@@ -13,7 +13,7 @@ _TELEMETRY_DURATIONS: Final = ("lease_metrics_epsilon", "prometheus_retention_ti
 
 
 def sanitized(config: ServerConfig) -> dict[str, Any]:
-    """Plain values for JSON. Durations are whole seconds; inside `telemetry` nanoseconds, as Vault gives them."""
+    """Return the configuration as JSON values. As in Vault, durations are seconds, but nanoseconds in `telemetry`."""
     made: dict[str, Any] = {}
     for name, _ in SCALARS.values():
         value = getattr(config, name)

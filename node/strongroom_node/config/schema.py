@@ -1,4 +1,4 @@
-"""The whole configuration of a server, as a frozen value."""
+"""The complete server configuration as a frozen value."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -35,7 +35,7 @@ def _log_format(name: str, value: Value) -> str:
 
 
 def _workers(name: str, value: Value) -> int:
-    """A count; `auto` is -1."""
+    """Parse the number of workers; `auto` becomes -1."""
     if isinstance(value, Literal) and value.text.lower() == "auto":
         return -1
     count = values.whole(name, value)
@@ -46,7 +46,7 @@ def _workers(name: str, value: Value) -> int:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerConfig:
-    """The configuration of a server. Durations are seconds; an empty text means not set."""
+    """The configuration of a server. Durations are in seconds; an empty string means unset."""
 
     storage: StorageConfig | None = None
     ha_storage: StorageConfig | None = None
@@ -54,7 +54,7 @@ class ServerConfig:
     seals: tuple[SealConfig, ...] = ()
     telemetry: TelemetryConfig = field(default_factory=TelemetryConfig)
     user_lockout: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """By `all`, `userpass`, `ldap` or `approle`: Vault's settings, durations in seconds."""
+    """Vault's lockout settings, keyed by `all`, `userpass`, `ldap` or `approle`. Durations are in seconds."""
     service_registration: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
 
     api_addr: str = setting(values.text, "", aliases=("redirect_addr", "advertise_addr"))
@@ -108,27 +108,27 @@ class ServerConfig:
     plugin_download_max_size: int = setting(values.size, 0)
 
     unsafe_allow_api_audit_creation: bool = setting(values.boolean, default=True)
-    """True unlike OpenBao's: the API may enable audit devices, below `audit_file_dirs` only."""
+    """Defaults to true, unlike in OpenBao: the API may enable audit devices, but only under `audit_file_dirs`."""
     allow_audit_log_prefixing: bool = setting(values.boolean, default=False)
     audit_file_dirs: tuple[str, ...] = setting(values.texts, ())
-    """Folders for audit files of the API; empty for the built-in list."""
+    """Directories allowed for file audit devices enabled through the API; empty selects the built-in list."""
     snapshot_dirs: tuple[str, ...] = setting(values.texts, ())
-    """Folders for automatic snapshots, beside `snapshots` in the storage folder."""
+    """Directories allowed for automated snapshots, in addition to `snapshots` in the storage directory."""
     unsafe_cross_namespace_identity: bool = setting(values.boolean, default=False)
     unsafe_relative_paths: bool = setting(values.boolean, default=False)
     allow_unauthenticated_workflows: bool = setting(values.boolean, default=False)
     administrative_namespace_path: str = setting(values.text, "")
     license_path: str = setting(values.text, "")
     workers: int = setting(_workers, -1)
-    """API processes beside the first; -1 for as many as there are cores to spare."""
+    """Number of API worker processes in addition to the main process; -1 means one per spare core."""
 
 
 SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = readers_of(ServerConfig)
-"""Top-level keys that are no blocks."""
+"""Readers for the top-level keys that are not blocks."""
 
 
 def development_config(address: str = "127.0.0.1:8200") -> ServerConfig:
-    """The configuration of `server -dev`: everything in memory, one listener without TLS."""
+    """Return the configuration of `server -dev`: in-memory storage and one listener without TLS."""
     host, port = split_address(address)
     shown = f"[{host}]" if ":" in host else host
     listener = ListenerConfig(

@@ -1,4 +1,4 @@
-"""`seal "TYPE"`: what opens the barrier."""
+"""The `seal "TYPE"` stanza, which configures how the root key is protected."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -45,19 +45,19 @@ _COMMON: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = {
 
 @dataclass(frozen=True, slots=True)
 class SealConfig:
-    """One seal stanza. `settings` go to the seal as they were written and hold its secrets."""
+    """One seal stanza. `settings` are passed to the seal as written and contain its secrets."""
 
     type: str = "shamir"
     name: str = ""
     priority: int = 0
     disabled: bool = False
-    """The seal that a migration leaves."""
+    """Marks the old seal in a seal migration."""
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
     place: Place | None = field(default=None, compare=False)
 
 
 def decode_seal(block: Block, report: Report) -> SealConfig:
-    """Read one stanza. Raises HCLError."""
+    """Decode one `seal` stanza. Raises HCLError."""
     kind = block.labels[0] if block.labels else ""
     if not kind and isinstance(found := block.body.find("type"), Literal):
         kind = found.text

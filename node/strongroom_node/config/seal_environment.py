@@ -1,11 +1,11 @@
-"""Environment variables that belong to one type of seal. Pure: the environment comes in.
+"""Environment variables for specific seal types. No I/O: the caller passes the environment.
 
-The environment counts more than the stanza, as in Vault, with Vault's two exceptions for `transit`: an address or a
-token that was written down stays, because `VAULT_ADDR` and `VAULT_TOKEN` are often there for the command line; and
-TLS settings come from one place, not half from each.
+As in Vault, the environment takes precedence over the stanza, with Vault's two exceptions for `transit`. An explicit
+address or token is kept, because `VAULT_ADDR` and `VAULT_TOKEN` are often set for the CLI. TLS settings come either
+from the stanza or from the environment, never from both.
 
-A disabled stanza takes from the environment only what it leaves out: else both seals of a migration within one
-type would come to be the same.
+A disabled stanza takes only its missing settings from the environment. Otherwise both seals of a migration between
+seals of the same type would become identical.
 """
 
 from collections.abc import Mapping
@@ -31,7 +31,7 @@ _NAMED: Final[Mapping[str, Mapping[str, str]]] = {
         "tls_skip_verify": "SKIP_VERIFY",
     },
 }
-"""Setting to a variable, which has the prefix `BAO_` or `VAULT_`."""
+"""Maps each setting to its variable, without the prefix `BAO_` or `VAULT_`."""
 
 _FOREIGN: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "awskms": {
@@ -42,15 +42,15 @@ _FOREIGN: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "endpoint": ("AWS_KMS_ENDPOINT",),
     },
 }
-"""Setting to variables with names of their own; the first that is set counts."""
+"""Maps each setting to the provider's own variables; the first one that is set wins."""
 
 _WRITTEN_STAYS: Final = frozenset({"address", "token"})
 _CREDENTIALS: Final = frozenset({"access_key", "secret_key", "session_token"})
-"""They count together or not at all: half of one pair and half of another sign nothing."""
+"""AWS credentials, which must all come from one source: a mix of two key pairs cannot sign a request."""
 
 
 def with_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig:
-    """The stanza with what the environment says of its type."""
+    """Return the stanza with the environment variables of its seal type applied."""
     written = {name: value for name, value in seal.settings.items() if value}
     if str(written.get("disallow_env_vars", "")).lower() in {"true", "1", "t"}:
         return seal

@@ -1,4 +1,4 @@
-"""The sources of a configuration: files, folders, `VAULT_LOCAL_CONFIG`."""
+"""The sources of a configuration: files, directories and `VAULT_LOCAL_CONFIG`."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -14,19 +14,19 @@ _SUFFIXES: Final = (".hcl", ".json")
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """One text that was read."""
+    """One parsed configuration document."""
 
     name: str
     """Path of the file, or name of the variable."""
     tree: ObjectValue
 
     def __str__(self) -> str:
-        """For people who wonder what was read."""
+        """Describe the source for the list of what was read."""
         return self.name if self.tree.items else f"{self.name} (nothing is in it)"
 
 
 def variable(environ: Mapping[str, str], name: str) -> tuple[str, str] | None:
-    """(name, value) of `BAO_<name>`, else of `VAULT_<name>`; empty ones count as not set."""
+    """Return the name and value of `BAO_<name>`, else of `VAULT_<name>`. An empty variable counts as unset."""
     for full in (f"BAO_{name}", f"VAULT_{name}"):
         if environ.get(full):
             return full, environ[full]
@@ -34,10 +34,10 @@ def variable(environ: Mapping[str, str], name: str) -> tuple[str, str] | None:
 
 
 def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> list[Source]:
-    """Everything in the order in which it counts: the later wins.
+    """Read all sources in order of increasing precedence. Raises ConfigInvalid.
 
-    The text of `VAULT_LOCAL_CONFIG` comes first, as when a container's entrypoint writes it to `local.json`;
-    then each path, a folder's files by name. Without paths `VAULT_CONFIG_PATH` is taken. Raises ConfigInvalid.
+    `VAULT_LOCAL_CONFIG` comes first, as when a container's entrypoint writes it to `local.json`. Each path follows,
+    with a directory's files sorted by name. Without paths, `VAULT_CONFIG_PATH` is used.
     """
     found: list[Source] = []
     local = variable(environ, "LOCAL_CONFIG")
@@ -56,7 +56,7 @@ def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> lis
 
 
 def parse_source(name: str, text: str) -> ObjectValue:
-    """The tree of a text. Raises ConfigInvalid with the place of the fault."""
+    """Parse one source. Raises ConfigInvalid with the location of the error."""
     try:
         return parse(text, Limits(size_max=FILE_BYTES_MAX))
     except HCLError as error:
@@ -64,7 +64,7 @@ def parse_source(name: str, text: str) -> ObjectValue:
 
 
 def _files(path: Path) -> Iterator[Path]:
-    """The file, or those of the folder that are configuration; editors' leftovers are not."""
+    """Yield the file itself, or a directory's configuration files without hidden files and editor backups."""
     if not path.is_dir():
         yield path
         return

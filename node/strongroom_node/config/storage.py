@@ -1,4 +1,4 @@
-"""`storage` (or `backend`) and `ha_storage`: where the data is, and where the lock of the active node is."""
+"""The `storage` (or `backend`) and `ha_storage` stanzas, which locate the data and the HA lock."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ from strongroom_node.hcl import Block, HCLError, ListValue, Literal, ObjectValue
 
 @dataclass(frozen=True, slots=True)
 class RetryJoin:
-    """One `retry_join { }`: where another node of the cluster may be. Certificates are PEM."""
+    """One `retry_join { }` block: a possible address of another cluster node. Certificates are PEM."""
 
     leader_api_addr: str = setting(values.text, "")
     leader_tls_servername: str = setting(values.text, "")
@@ -23,14 +23,14 @@ class RetryJoin:
     leader_client_key: str = setting(values.text, "", is_secret=True)
     leader_client_key_file: str = setting(values.text, "")
     auto_join: str = setting(values.text, "", is_secret=True)
-    """May hold credentials of a cloud."""
+    """May contain cloud credentials."""
     auto_join_scheme: str = setting(values.text, "")
     auto_join_port: int = setting(values.whole, 0)
 
 
 @dataclass(frozen=True, slots=True)
 class RaftConfig:
-    """`storage "raft"`. Intervals are seconds; 0 sizes and counts mean the built-in ones."""
+    """`storage "raft"`. Intervals are in seconds; a size or count of 0 selects the built-in value."""
 
     path: str = setting(values.text, "")
     node_id: str = setting(values.text, "")
@@ -54,7 +54,7 @@ class RaftConfig:
 
 @dataclass(frozen=True, slots=True)
 class StorageConfig:
-    """A storage stanza. `settings` are checked values by name, with secrets among them."""
+    """A storage stanza. `settings` holds the validated values by name, including secrets."""
 
     type: str
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
@@ -63,7 +63,7 @@ class StorageConfig:
 
     @property
     def path(self) -> str:
-        """Folder of the data, empty if the type has none."""
+        """Return the data directory, or an empty string if the storage type has none."""
         return self.raft.path if self.raft is not None else str(self.settings.get("path", ""))
 
 
@@ -113,11 +113,11 @@ _COMMON: Final[Mapping[str, Callable[[str, Value], Any]]] = {
     "cluster_addr": values.text,
     "disable_clustering": values.boolean,
 }
-"""Old places of top-level settings."""
+"""Top-level settings that legacy configurations put in the storage stanza."""
 
 
 def decode_storage(name: str, block: Block, report: Report) -> StorageConfig:
-    """Read a stanza called `name`. Raises HCLError."""
+    """Decode a storage stanza called `name`. Raises HCLError."""
     body = block.body
     kind = block.labels[0] if block.labels else ""
     if not kind and isinstance(found := body.find("type"), Literal):
@@ -145,7 +145,7 @@ def decode_storage(name: str, block: Block, report: Report) -> StorageConfig:
 
 
 def retry_join_of_text(text: str) -> tuple[RetryJoin, ...]:
-    """`VAULT_RAFT_RETRY_JOIN`: a JSON list of objects. Raises HCLError."""
+    """Parse `VAULT_RAFT_RETRY_JOIN`, a JSON list of objects. Raises HCLError."""
     tree = parse(f'{{"retry_join": {text}}}')
     value = tree.find("retry_join")
     return () if value is None else _retry_join(value, Report("VAULT_RAFT_RETRY_JOIN"))

@@ -10,7 +10,7 @@ from strongroom_node.hcl import HCLError, Kind, Literal, ObjectValue, Value
 
 
 def _period(name: str, value: Value) -> float:
-    """A duration; `none` switches off."""
+    """Parse a duration; `none` becomes 0, which disables the feature."""
     if isinstance(value, Literal) and value.kind is Kind.STRING and value.text == "none":
         return 0.0
     return values.duration(name, value)
@@ -18,7 +18,7 @@ def _period(name: str, value: Value) -> float:
 
 @dataclass(frozen=True, slots=True)
 class TelemetryConfig:
-    """The stanza `telemetry`. Durations are seconds."""
+    """The `telemetry` stanza. Durations are in seconds."""
 
     usage_gauge_period: float = setting(_period, 600.0)
     maximum_gauge_cardinality: int = setting(values.whole, 500)
@@ -60,7 +60,7 @@ _READERS: Final = readers_of(TelemetryConfig)
 
 
 def decode_telemetry(body: ObjectValue, report: Report) -> TelemetryConfig:
-    """Read the stanza. Raises HCLError."""
+    """Decode the `telemetry` stanza. Raises HCLError."""
     made = TelemetryConfig(**decode(_READERS, body, report))
     if any(not rule.startswith(("+", "-")) for rule in made.prefix_filter):
         raise HCLError(body.position, "each prefix_filter must begin with + or -")

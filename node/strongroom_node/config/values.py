@@ -1,7 +1,7 @@
-"""Settings' types: from a literal of the text to a checked Python value.
+"""Readers that convert HCL values to validated Python values.
 
-Vault takes `"true"`, `true` and `1` alike, numbers as strings, lists as comma-separated strings. Messages name
-the setting and its type and never repeat the value: it may be a key.
+Like Vault, they accept `"true"`, `true` and `1` alike, numbers as strings, and lists as comma-separated strings. Error
+messages name the setting and its type but never the value, which may be a key.
 """
 
 import re
@@ -29,12 +29,12 @@ def _scalar(name: str, value: Value, wanted: str) -> Literal:
 
 
 def text(name: str, value: Value) -> str:
-    """A string; a number or boolean counts as it was written."""
+    """Read a string. A number or boolean is taken as written."""
     return _scalar(name, value, "a string").text
 
 
 def boolean(name: str, value: Value) -> bool:
-    """True or false, in any of the spellings Vault takes."""
+    """Read a boolean in any notation that Vault accepts."""
     literal = _scalar(name, value, "true or false")
     word = literal.text.strip().lower()
     if word in _TRUE:
@@ -45,7 +45,7 @@ def boolean(name: str, value: Value) -> bool:
 
 
 def whole(name: str, value: Value) -> int:
-    """A whole number."""
+    """Read an integer."""
     literal = _scalar(name, value, "a whole number")
     if isinstance(literal.value, int) and not isinstance(literal.value, bool):
         return literal.value
@@ -55,7 +55,7 @@ def whole(name: str, value: Value) -> int:
 
 
 def size(name: str, value: Value) -> int:
-    """Bytes: a whole number, or one with a unit such as `10mib`."""
+    """Read a size in bytes: an integer, optionally with a unit, such as `10mib`."""
     literal = _scalar(name, value, "a size in bytes")
     count = parse_size(literal.text)
     if count is None:
@@ -64,7 +64,7 @@ def size(name: str, value: Value) -> int:
 
 
 def duration(name: str, value: Value) -> float:
-    """Seconds: a number, or a text such as `90s`, `1h30m` or `5d`."""
+    """Read a duration in seconds: a number, or a string such as `90s`, `1h30m` or `5d`."""
     literal = _scalar(name, value, "a duration")
     if literal.kind is not Kind.BOOL:
         try:
@@ -77,7 +77,7 @@ def duration(name: str, value: Value) -> float:
 
 
 def texts(name: str, value: Value) -> tuple[str, ...]:
-    """Strings: a list, or one string with commas."""
+    """Read a list of strings, or one comma-separated string."""
     if isinstance(value, ListValue):
         return tuple(text(name, part) for part in value.items)
     joined = _scalar(name, value, "a list of strings").text
@@ -85,7 +85,7 @@ def texts(name: str, value: Value) -> tuple[str, ...]:
 
 
 def networks(name: str, value: Value) -> tuple[Network, ...]:
-    """Addresses and CIDR blocks; a plain address stands for itself."""
+    """Read IP addresses and CIDR blocks. A plain address becomes a single-address network."""
     found = []
     for part in texts(name, value):
         try:
@@ -96,7 +96,7 @@ def networks(name: str, value: Value) -> tuple[Network, ...]:
 
 
 def octal(name: str, value: Value) -> int:
-    """A file mode: digits of a string or a number are octal."""
+    """Read a file mode. The digits are octal, whether written as a string or as a number."""
     literal = _scalar(name, value, "an octal file mode")
     digits = literal.text.lower().removeprefix("0o")
     if re.fullmatch(r"[0-7]{0,5}", digits) is None:
@@ -105,19 +105,19 @@ def octal(name: str, value: Value) -> int:
 
 
 def mapping(name: str, value: Value) -> Mapping[str, Any]:
-    """Plain values by name."""
+    """Read a block as a dict of plain values."""
     if not isinstance(value, ObjectValue):
         raise HCLError(value.position, f"{name} must be a block")
     return {item.name: plain_value(item.value) for item in value.items}
 
 
 def anything(_name: str, value: Value) -> Any:
-    """Any value, as plain Python values."""
+    """Read any value as plain Python values."""
     return plain_value(value)
 
 
 def response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, str]]:
-    """`default`, a class (`2xx`) or a status (`404`) to headers; several values of one are joined by `; `."""
+    """Read headers keyed by `default`, a status class (`2xx`) or a status (`404`). Join multiple values with `; `."""
     made: dict[str, dict[str, str]] = {}
     for part in value.items if isinstance(value, ListValue) else (value,):
         if not isinstance(part, ObjectValue):

@@ -1,7 +1,7 @@
-"""HCL 1 and its JSON form, read with positions and limits.
+"""A parser for HCL 1 and its JSON form, with source positions and input limits.
 
-`parse(text)` gives an `ObjectValue`; `blocks(tree, "listener")` its `listener "tcp" { ... }` blocks in any of
-the ways they may be written; `to_plain(tree)` dicts and lists.
+`parse(text)` returns an `ObjectValue`. `blocks(tree, "listener")` yields its `listener "tcp" { ... }` blocks in any of
+their notations, and `to_plain(tree)` converts it to dicts and lists.
 """
 
 from strongroom_node.hcl.plain import Block, blocks, plain_value, to_plain

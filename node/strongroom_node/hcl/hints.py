@@ -1,4 +1,4 @@
-"""Likely causes of syntax errors, as a sentence behind the usual message. Pure."""
+"""Hints about the likely cause of a syntax error, appended to the standard message. No I/O."""
 
 import json
 import re
@@ -8,7 +8,7 @@ _WORD: Final = re.compile(r"[^\W\d][\w\-.]*")
 _CONSTANTS: Final = frozenset({"true", "false", "null"})
 _CHARACTERS: Final = {
     **dict.fromkeys("“”„‟«»″", 'typographic quotes: use "'),
-    **dict.fromkeys("'‘’‚´", 'a text stands in double quotes, "'),  # noqa: RUF001 -- the same
+    **dict.fromkeys("'‘’‚´", 'a text stands in double quotes, "'),  # noqa: RUF001 -- intentional
     "`": "a fence of Markdown does not belong to the text",
 }
 _OF_HCL: Final = {
@@ -20,7 +20,7 @@ _COMMENTS: Final = re.compile(r"(?:\s|(?:#|//)[^\n]*|/\*(?s:.*?)\*/)*+")
 
 
 def hint_at(text: str, at: int, *, is_json: bool) -> str:
-    """About the character or word at a place; empty if it says nothing."""
+    """Return a hint about the character or word at an offset, or an empty string if there is none."""
     char = text[at : at + 1]
     if found := _WORD.match(text, at):
         word = found[0].lower()

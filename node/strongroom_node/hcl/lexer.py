@@ -1,8 +1,8 @@
-"""Tokens of HCL 1 and of its JSON form.
+"""The lexer for HCL 1 and its JSON form.
 
-The grammar is that of the original HCL 1 scanner; so are the words of its errors, because clients compare
-them. Every character is looked at a bounded number of times. One pattern finds what nearly all texts are made of,
-with the blanks before it; everything else, faults among it, is looked into more closely.
+The grammar is that of the original HCL 1 scanner, and so are the error messages, because clients match them. Each
+character is examined a bounded number of times. One pattern matches the common tokens with their leading whitespace;
+everything else, including errors, takes a slower path.
 """
 
 import re
@@ -31,7 +31,7 @@ _JSON_USUAL = re.compile(r'[ \t\r\n]*+(?:([\[\]{},:])|"([^"\\\x00-\x1f]*+)")')
 _SYMBOL, _PLAIN_STRING, _WORD = 1, 2, 3
 
 _BLANK = re.compile(r"(?:[ \t\r\n]++|(?:#|//)[^\n]*+){0,1000}+")
-"""A thousand at a time, for nothing else runs while a pattern does."""
+"""Whitespace and line comments, at most 1,000 runs per match, because a match holds the GIL."""
 _JSON_BLANK = re.compile(r"[ \t\r\n]*+")
 _NUMBER = re.compile(r"-?(?:0[xX][0-9a-fA-F]+|[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]+)?|\.[0-9]+([eE][+-]?[0-9]+)?)")
 _STRING_STEP = re.compile(r'[^"\\${}\n]+')
@@ -41,13 +41,13 @@ _JSON_STRING = re.compile(r'"([^"\\\x00-\x1f]*+(?:\\.[^"\\\x00-\x1f]*+)*+)"')
 _JSON_WORD = re.compile(r"true|false|null")
 
 _DIGITS_MAX: Final = 64
-"""Longer numbers fit no setting; converting digits is not linear work."""
+"""No setting needs a longer number, and converting digits takes superlinear time."""
 
 
 class Lexer:
-    """Gives token after token: `next` its type, `value` its decoded value, `at` and `end` where it stands.
+    """A token stream: `next` returns a token's type, `value` holds its value, and `at` and `end` its offsets.
 
-    At the end EOF for ever, one column further each time, as the original does.
+    At the end of the input, `next` keeps returning EOF, one column further each time, like the original scanner.
     """
 
     __slots__ = ("_eof_steps", "_is_json", "_kind", "_match", "_symbols", "_text", "_tokens_left", "at", "end",
@@ -57,7 +57,7 @@ class Lexer:
         self._is_json = is_json
         lines = text.removeprefix("\ufeff").replace("\r\n", "\n")
         if "\r" in lines and "\n" not in lines:
-            lines = lines.replace("\r", "\n")  # as old Macs end lines: a comment would go on to the end
+            lines = lines.replace("\r", "\n")  # CR line endings: a comment would run to the end of the input
         self.source = Source(lines)
         self._text = self.source.text
         self.at = self.end = 0
@@ -71,7 +71,7 @@ class Lexer:
         self._kind: TokenType = "EOF"
 
     def next(self) -> TokenType:
-        """Go on to the next token that is no comment."""
+        """Advance to the next token, skipping comments, and return its type."""
         found = self._match(self._text, self.end)
         if found is None:
             return self._unusual()
@@ -100,21 +100,21 @@ class Lexer:
         return kind
 
     def fault(self, reason: str, at: int | None = None) -> HCLError:
-        """An error at the current token, or at another place."""
+        """Create an error at the current token, or at the offset `at`."""
         return HCLError(self.source.position(self.at if at is None else at), reason)
 
     def misplaced(self, reason: str) -> HCLError:
-        """The current token can stand nowhere, or not here; with what its writer may have meant."""
+        """Create an error for an illegal or unexpected token, with a hint about the likely cause."""
         return HCLError(self.source.position(self.at), reason, hint_at(self._text, self.at, is_json=self._is_json))
 
     def _unusual(self) -> TokenType:
-        """The next token, whatever it is."""
+        """Scan a token that the fast pattern did not match."""
         text, before = self._text, self.end
         self._skip_blank()
         self.at = at = self.end
         if at >= len(text):
             if before == at and self._kind in ("IDENT", "NUMBER", "FLOAT", "BOOL"):
-                self._eof_steps = 1  # the original counts the character after which such a token ends
+                self._eof_steps = 1  # the original scanner counts the character that terminates such a token
             self._kind = "EOF"
             self.at = at + self._eof_steps
             self._eof_steps += 1
@@ -181,7 +181,7 @@ class Lexer:
         return self._take("NUMBER", value, end)
 
     def _quoted(self) -> TokenType:
-        """A string with escapes or `${...}`."""
+        """Scan a string that contains escapes or `${...}`."""
         end = self._string_end()
         try:
             value = decode_string(self._text[self.at + 1 : end - 1])
@@ -192,7 +192,7 @@ class Lexer:
         return self._take("STRING", value, end)
 
     def _string_end(self) -> int:
-        """The end of the string, behind its quote; within `${...}` neither quotes nor newlines end it."""
+        """Return the offset after the closing quote. Quotes and newlines inside `${...}` do not close the string."""
         text, at, braces = self._text, self.at + 1, 0
         while True:
             if found := _STRING_STEP.match(text, at):

@@ -7,7 +7,7 @@ from strongroom_node.hcl.tree import Item, ListValue, Literal, ObjectValue, Posi
 
 
 class Block(NamedTuple):
-    """One `name "label" ... { body }`. `labels` may be empty; `begin` is what the block begins with."""
+    """One `name "label" ... { body }` block. `labels` may be empty; `begin` is the node at which the block starts."""
 
     labels: tuple[str, ...]
     body: ObjectValue
@@ -15,21 +15,21 @@ class Block(NamedTuple):
 
     @property
     def position(self) -> Position:
-        """Where it begins."""
+        """Return the position at which the block starts."""
         return self.begin.position
 
 
 def blocks(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
-    """Every block called `name` with up to `labels` labels, however it was written.
+    """Yield every block called `name` with up to `labels` labels, in any notation.
 
-    These are the same: `name "a" { }`, `name = { a = { } }`, JSON's `{"name": {"a": {}}}` and
-    `{"name": [{"a": {}}]}`. A level counts as a label while all its values are objects (or lists of them);
-    so `name { type = "a" }` has no label. What is no object at all is left out: the caller checks types.
+    These are equivalent: `name "a" { }`, `name = { a = { } }`, and JSON's `{"name": {"a": {}}}` and `{"name": [{"a":
+    {}}]}`. A nesting level counts as a label if all its values are objects or lists of objects, so `name { type = "a"
+    }` has no label. Values that are not objects are skipped; the caller checks types.
     """
     for item in parent.named(name):
         given = tuple([key.text for key in item.keys[1:]])
         if len(given) >= labels and isinstance(item.value, ObjectValue):
-            yield Block(given, item.value, item)  # as nearly all are written
+            yield Block(given, item.value, item)  # the common notation
             continue
         yield from _unfold(given, item.value, labels - len(given), item)
 
@@ -57,7 +57,7 @@ def _holds_objects(item: Item) -> bool:
 
 
 def plain_value(value: Value) -> Any:
-    """A literal's value, a list, or a dict."""
+    """Convert a node to a scalar, a list or a dict."""
     match value:
         case Literal():
             return value.value
@@ -68,7 +68,7 @@ def plain_value(value: Value) -> Any:
 
 
 def to_plain(tree: ObjectValue) -> dict[str, Any]:
-    """Dicts and lists. A label becomes a nested dict; a name that is repeated becomes a list of its values."""
+    """Convert a tree to dicts and lists. A label becomes a nested dict, and a repeated name a list of its values."""
     made: dict[str, Any] = {}
     repeated: set[str] = set()
     for item in tree.items:

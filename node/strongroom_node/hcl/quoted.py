@@ -1,4 +1,4 @@
-"""Values of quoted strings and heredocs."""
+"""Decoding of quoted strings and heredocs."""
 
 import json
 import re
@@ -18,7 +18,7 @@ _BRACE = re.compile(r"[{}]")
 
 
 class EscapeInvalid(ValueError):
-    """An escape nobody knows; `offset` is that of the character after the backslash."""
+    """An invalid escape sequence. `offset` is that of the character after the backslash."""
 
     def __init__(self, offset: int) -> None:
         super().__init__("illegal char escape")
@@ -26,10 +26,9 @@ class EscapeInvalid(ValueError):
 
 
 def decode_string(body: str) -> str:
-    """The value of an HCL string, given the characters between its quotes.
+    """Decode the characters between the quotes of an HCL string.
 
-    `${...}` is kept as it is written, escapes and all. Raises EscapeInvalid, or another ValueError for bytes
-    that are no UTF-8.
+    `${...}` is kept verbatim, including escapes. Raises EscapeInvalid, or another ValueError for invalid UTF-8.
     """
     made = bytearray()
     at = 0
@@ -80,7 +79,7 @@ def _char(number: int, start: int) -> bytes:
 
 
 def decode_json_string(body: str) -> str:
-    """The value of a JSON string, given the characters between its quotes. Raises ValueError for invalid escapes."""
+    """Decode the characters between the quotes of a JSON string. Raises ValueError for invalid escapes."""
     if "\\" not in body:
         return body
     value = json.loads(f'"{body}"')
@@ -90,9 +89,9 @@ def decode_json_string(body: str) -> str:
 
 
 def decode_heredoc(body: str, indent: str, is_indented: bool) -> str:
-    """The lines of a heredoc, each with its newline.
+    """Return the lines of a heredoc, each with its newline.
 
-    With `<<-` the indentation of the end marker is taken from every line, if every line has it.
+    With `<<-`, the indentation of the end marker is removed from every line, provided that every line has it.
     """
     if not is_indented:
         return body + indent

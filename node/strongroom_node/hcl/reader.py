@@ -1,4 +1,4 @@
-"""From text to tree: HCL 1, or JSON when the text begins with `{`."""
+"""The parser: builds a tree from HCL 1, or from JSON if the input starts with `{`."""
 
 from typing import Final
 
@@ -17,7 +17,7 @@ _DEFAULT_LIMITS: Final = Limits()
 
 
 def parse(text: str, limits: Limits = _DEFAULT_LIMITS) -> ObjectValue:
-    """Read a whole text. Raises HCLError with line and column at the first fault."""
+    """Parse a document. Raises HCLError with the line and column of the first error."""
     if text[:1] == "\ufeff":
         text = text[1:]
     if text.lstrip(" \t\r\n").startswith("{"):
@@ -26,7 +26,7 @@ def parse(text: str, limits: Limits = _DEFAULT_LIMITS) -> ObjectValue:
 
 
 class _Scanner:
-    """The tokens, the depth that is left, and what both forms are made of. `kind` is the type of the current token."""
+    """Base of both parsers: the lexer, the remaining nesting depth, and literals."""
 
     is_json = False
 
@@ -53,7 +53,7 @@ class _Scanner:
 
 
 class _Reader(_Scanner):
-    """Recursive descent over HCL 1; the rules and the words of the errors are the original's."""
+    """A recursive-descent parser for HCL 1, with the grammar and error messages of the original."""
 
     def document(self) -> ObjectValue:
         return ObjectValue(self._items("EOF"), 0, self._source)
@@ -141,7 +141,7 @@ def _why_no_item(kind: TokenType, keys: list[Key]) -> str:
 
 
 class _JSONReader(_Scanner):
-    """JSON; as in HCL a name given twice is kept twice, and a comma before a closing bracket means nothing."""
+    """A JSON parser. As in HCL, duplicate names are all kept and a trailing comma is ignored."""
 
     is_json = True
 

@@ -1,4 +1,4 @@
-"""The parsed tree: objects, lists and literals. Positions are computed only when they are asked for."""
+"""The syntax tree: objects, lists and literals. Positions are computed on demand."""
 
 import re
 from bisect import bisect_right
@@ -16,14 +16,14 @@ class Position(NamedTuple):
     column: int
 
     def __str__(self) -> str:
-        """`LINE:COLUMN`."""
+        """Return `LINE:COLUMN`."""
         return f"{self.line}:{self.column}"
 
 
 class HCLError(ValueError):
-    """The text cannot be read; printed as `At LINE:COLUMN: reason`, as Vault prints it.
+    """A syntax or value error, printed in Vault's format: `At LINE:COLUMN: reason`.
 
-    `hint` is a further sentence, about what its writer may have meant.
+    `hint` is an additional sentence about the likely cause.
     """
 
     def __init__(self, position: Position, reason: str, hint: str = "") -> None:
@@ -34,7 +34,7 @@ class HCLError(ValueError):
 
 
 class Source:
-    """The text that a tree was read from."""
+    """The source text of a tree."""
 
     __slots__ = ("_starts", "text")
 
@@ -43,7 +43,7 @@ class Source:
         self._starts: list[int] = []
 
     def position(self, at: int) -> Position:
-        """Line and column of the character `at`; beyond the end they go on in the last line."""
+        """Return the line and column of an offset. An offset past the end extends the last line."""
         if not self._starts:
             self._starts = [0, *(found.end() for found in re.finditer("\n", self.text))]
         line = bisect_right(self._starts, at)
@@ -55,12 +55,12 @@ _NOWHERE: Final = Source("")
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Bounds on one text: no input costs more than linear work below them."""
+    """Limits on one document. Within them, parsing takes linear time."""
 
     size_max: int = 1 << 20
-    """Characters."""
+    """Maximum length in characters."""
     depth_max: int = 64
-    """Objects and lists within each other; bounds the recursion."""
+    """Maximum nesting of objects and lists; bounds the recursion."""
     tokens_max: int = 200_000
 
 
@@ -76,17 +76,17 @@ class Kind(Enum):
 
 
 class _Node(msgspec.Struct, frozen=True, gc=False):
-    """Made for every mark of a text, so it has to be cheap. No node is ever part of a cycle."""
+    """Base of all nodes. One is created for nearly every token, so it must be cheap. Nodes never form cycles."""
 
     def __repr__(self) -> str:
-        """Without values: they may be secrets."""
+        """Omit the values, which may be secret."""
         return f"<{type(self).__name__}>"
 
 
 class Literal(_Node, frozen=True, gc=False):
-    """One scalar. `text` is how a number or boolean was written, or the value of a string.
+    """A scalar. `text` is the original notation of a number or boolean, or the value of a string.
 
-    One that was read in no text may say its position itself.
+    A literal that does not come from a document may carry its own position in `at`.
     """
 
     kind: Kind
@@ -97,7 +97,7 @@ class Literal(_Node, frozen=True, gc=False):
 
     @property
     def position(self) -> Position:
-        """Where it begins."""
+        """Return the position at which the literal starts."""
         return self.at if isinstance(self.at, Position) else self.source.position(self.at)
 
 
@@ -110,7 +110,7 @@ class ListValue(_Node, frozen=True, gc=False):
 
     @property
     def position(self) -> Position:
-        """Where it begins."""
+        """Return the position at which the list starts."""
         return self.source.position(self.at)
 
 
@@ -124,17 +124,17 @@ class Key(_Node, frozen=True, gc=False):
 
     @property
     def raw(self) -> str:
-        """As written, with its quotes."""
+        """Return the key as written, including its quotes."""
         return self.source.text[self.at : self.end]
 
     @property
     def position(self) -> Position:
-        """Where it begins."""
+        """Return the position at which the key starts."""
         return self.source.position(self.at)
 
 
 class Item(_Node, frozen=True, gc=False):
-    """`key "label" { ... }` or `key = value`. `assigned_at` is where the `=` stands, -1 if there is none."""
+    """`key "label" { ... }` or `key = value`. `assigned_at` is the offset of the `=`, or -1 if there is none."""
 
     keys: tuple[Key, ...]
     value: "Value"
@@ -142,22 +142,22 @@ class Item(_Node, frozen=True, gc=False):
 
     @property
     def name(self) -> str:
-        """The first key."""
+        """Return the first key."""
         return self.keys[0].text
 
     @property
     def position(self) -> Position:
-        """Where the first key stands."""
+        """Return the position of the first key."""
         return self.keys[0].position
 
     @property
     def assign_line(self) -> int:
-        """The line of the `=`; 0 for a block without one, as in Vault's messages."""
+        """Return the line of the `=`, or 0 for a block without one, as in Vault's messages."""
         return 0 if self.assigned_at < 0 else self.keys[0].source.position(self.assigned_at).line
 
 
 class ObjectValue(_Node, frozen=True, gc=False):
-    """Items in the order of the text; a name that is repeated is there several times."""
+    """An object's items in source order. A repeated name appears once per occurrence."""
 
     items: tuple[Item, ...]
     at: int
@@ -166,18 +166,18 @@ class ObjectValue(_Node, frozen=True, gc=False):
 
     @property
     def position(self) -> Position:
-        """Where it begins."""
+        """Return the position at which the object starts."""
         return self.source.position(self.at)
 
     def find(self, name: str) -> "Value | None":
-        """The value of the last item with this one key, which is the one that counts; None if there is none."""
+        """Return the value of the last unlabeled item called `name`, which takes precedence, or None."""
         for item in reversed(self.items):
             if item.keys[0].text == name and len(item.keys) == 1:
                 return item.value
         return None
 
     def named(self, name: str) -> tuple[Item, ...]:
-        """Every item whose first key is `name`."""
+        """Return every item whose first key is `name`."""
         return tuple([item for item in self.items if item.keys[0].text == name])
 
 
