@@ -164,7 +164,7 @@ class Client:
             raise DryRun(request)
         if upload is not None:
             request.headers["Content-Length"] = str(os.fstat(upload.fileno()).st_size)
-        response = self._exchange(request, upload, patience_seconds)
+        response = self._open_response(request, upload, patience_seconds)
         if response.status < 300:
             return response
         if response.status in REDIRECTS and not self.settings.disable_redirects:
@@ -173,11 +173,11 @@ class Client:
                 response.close()
                 if upload is not None:
                     upload.seek(0)
-                response = self._exchange(followed, upload, patience_seconds)
+                response = self._open_response(followed, upload, patience_seconds)
                 if response.status < 300:
                     return response
         with response:
-            reply = Reply(response.status, dict(response.headers.items()), _read(response))
+            reply = Reply(response.status, dict(response.headers.items()), _read_body(response))
         raise self._error(request, reply)
 
     def _send_with_retries(self, request: Request) -> Reply:
@@ -196,15 +196,15 @@ class Client:
             attempt += 1
 
     def _send(self, request: Request) -> Reply:
-        with self._exchange(request, None) as response:
-            reply = Reply(response.status, dict(response.headers.items()), _read(response))
+        with self._open_response(request, None) as response:
+            reply = Reply(response.status, dict(response.headers.items()), _read_body(response))
             if reply.status not in REDIRECTS or self.settings.disable_redirects:
                 return reply
             followed = self._redirected(request, response)
         if followed is None:
             return reply
-        with self._exchange(followed, None) as response:
-            return Reply(response.status, dict(response.headers.items()), _read(response))
+        with self._open_response(followed, None) as response:
+            return Reply(response.status, dict(response.headers.items()), _read_body(response))
 
     def _redirected(self, request: Request, response: http.client.HTTPResponse) -> Request | None:
         """Return the request for the redirect's location, or None without one. Standbys redirect to the active node.
@@ -228,7 +228,7 @@ class Client:
             raise ConnectionFailed(request.method, request.url, reason, is_retryable=False)
         return request._replace(url=urlunsplit(there))
 
-    def _exchange(
+    def _open_response(
         self, request: Request, upload: BinaryIO | None, patience_seconds: float = 0.0
     ) -> http.client.HTTPResponse:
         settings = self.settings
@@ -264,7 +264,7 @@ class Client:
         return self._tls
 
     def _error(self, request: Request, reply: Reply) -> APIError:
-        errors, is_raw = _error_lines(reply)
+        errors, is_raw = _extract_errors(reply)
         return APIError(
             method=request.method,
             url=request.url,
@@ -294,14 +294,14 @@ def parts(read: Callable[[], bytes]) -> Iterator[bytes]:
         raise ReplyInvalid("the server's answer broke off") from error
 
 
-def _read(response: http.client.HTTPResponse) -> bytes:
+def _read_body(response: http.client.HTTPResponse) -> bytes:
     body = next(parts(lambda: response.read(REPLY_BYTES_MAX + 1)), b"")
     if len(body) > REPLY_BYTES_MAX:
         raise ReplyInvalid(f"the server's answer is longer than {REPLY_BYTES_MAX} bytes")
     return body
 
 
-def _error_lines(reply: Reply) -> tuple[list[str], bool]:
+def _extract_errors(reply: Reply) -> tuple[list[str], bool]:
     if reply.status in REDIRECTS:
         place = next((value for name, value in reply.headers.items() if name.lower() == "location"), "")
         return [f"nothing was done: the server sends on to {place}, and this redirect was not followed"], False

@@ -55,16 +55,16 @@ def format_duration(nanoseconds: int) -> str:
         return "0s"
     for unit, name in ((MICROSECOND, "ns"), (MILLISECOND, "µs"), (SECOND, "ms")):
         if nanoseconds < unit:
-            return _decimal(nanoseconds, max(unit // 1_000, 1)) + name
+            return _format_decimal(nanoseconds, max(unit // 1_000, 1)) + name
     minutes, rest = divmod(nanoseconds, MINUTE)
-    seconds = _decimal(rest, SECOND) + "s"
+    seconds = _format_decimal(rest, SECOND) + "s"
     if not minutes:
         return seconds
     hours, minutes = divmod(minutes, 60)
     return f"{hours}h{minutes}m{seconds}" if hours else f"{minutes}m{seconds}"
 
 
-def _decimal(amount: int, unit: int) -> str:
+def _format_decimal(amount: int, unit: int) -> str:
     whole, rest = divmod(amount, unit)
     if not rest:
         return str(whole)

@@ -28,21 +28,21 @@ class Number(float):
 
 def read_json(text: str | bytes) -> Any:
     """Parse a JSON document. Raises ValueError or RecursionError."""
-    return json.loads(text, parse_float=Number, parse_constant=_refuse)
+    return json.loads(text, parse_float=Number, parse_constant=_reject_constant)
 
 
-def _refuse(name: str) -> NoReturn:
+def _reject_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is no number in JSON")
 
 
 def write_json(value: Any, indent: str = "") -> str:
     """Serialize a value as JSON, on one line or with `indent` for each nesting level."""
     pieces: list[str] = []
-    _write(value, pieces, indent, "\n" if indent else "")
+    _write_value(value, pieces, indent, "\n" if indent else "")
     return "".join(pieces)
 
 
-def _write(value: Any, pieces: list[str], indent: str, line: str) -> None:
+def _write_value(value: Any, pieces: list[str], indent: str, line: str) -> None:
     """Append the value's JSON to `pieces`. `line` is the line break and indentation of the current level."""
     if isinstance(value, Number):
         pieces.append(value.text)
@@ -58,7 +58,7 @@ def _write(value: Any, pieces: list[str], indent: str, line: str) -> None:
             pieces.append(before)
             if is_map:
                 pieces.append(_ENCODE_TEXT(str(item)) + (": " if indent else ":"))
-            _write(value[item] if is_map else item, pieces, indent, inner)
+            _write_value(value[item] if is_map else item, pieces, indent, inner)
             before = "," + inner
         pieces.append(line + ("}" if is_map else "]"))
 

@@ -15,7 +15,7 @@ def failure_reason(error: Exception, url: str, called: str) -> str:  # noqa: PLR
     parts = urlsplit(url)
     place = f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
     if isinstance(error, ssl.SSLError):
-        return _tls_reason(error, place)
+        return _describe_tls_failure(error, place)
     match error:
         case ConnectionRefusedError():
             return f"dial {called}: connect: connection refused"
@@ -31,7 +31,7 @@ def failure_reason(error: Exception, url: str, called: str) -> str:  # noqa: PLR
             return f"malformed HTTP response ({type(error).__name__})"
 
 
-def _tls_reason(error: ssl.SSLError, place: str) -> str:
+def _describe_tls_failure(error: ssl.SSLError, place: str) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         reason = error.verify_message
         if error.verify_code in UNKNOWN_AUTHORITY:

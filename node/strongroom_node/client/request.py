@@ -86,7 +86,7 @@ def encode_query(query: Mapping[str, str | list[str]]) -> str:
     try:
         return urlencode({name: query[name] for name in sorted(query)}, doseq=True)
     except UnicodeEncodeError as error:
-        raise _unfit(query) from error
+        raise _build_encoding_error(query) from error
 
 
 def encode_json(value: Any) -> bytes:
@@ -97,12 +97,12 @@ def encode_json(value: Any) -> bytes:
     try:
         return escape_markup(write_json(value)).encode()
     except UnicodeEncodeError as error:
-        raise _unfit(value) from error
+        raise _build_encoding_error(value) from error
     except RecursionError as error:
         raise ContentInvalid("The data is nested too deeply. Nothing was sent.") from error
 
 
-def _unfit(value: Any) -> ContentInvalid:
+def _build_encoding_error(value: Any) -> ContentInvalid:
     return ContentInvalid(
         f'The value of "{unfit_name(value)}" is not UTF-8 and would be changed, so nothing was sent. '
         "Text has to be UTF-8; other data can be sent as base64.",
@@ -121,8 +121,8 @@ def curl_command(request: Request, program: str) -> str:
     parts = ["curl"]
     if request.method != "GET":
         parts.append(f"-X {request.method}")
-    for name, value in _shown_headers(request.headers):
-        shown = f"$({program} print token)" if name == TOKEN_HEADER else _shell_text(value)
+    for name, value in _select_curl_headers(request.headers):
+        shown = f"$({program} print token)" if name == TOKEN_HEADER else _escape_for_shell(value)
         parts.append(f'-H "{name}: {shown}"')
     if request.body:
         data = request.body.decode("utf-8", "replace").replace("'", "'\"'\"'")
@@ -131,13 +131,13 @@ def curl_command(request: Request, program: str) -> str:
     return " ".join(parts)
 
 
-def _shown_headers(headers: Mapping[str, str]) -> Iterable[tuple[str, str]]:
+def _select_curl_headers(headers: Mapping[str, str]) -> Iterable[tuple[str, str]]:
     shown = {name: value for name, value in headers.items() if value != "application/json"}
     shown.setdefault(TOKEN_HEADER, "")
     return sorted(shown.items())
 
 
-def _shell_text(value: str) -> str:
+def _escape_for_shell(value: str) -> str:
     for character in '\\"$`':
         value = value.replace(character, "\\" + character)
     return value

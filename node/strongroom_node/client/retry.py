@@ -25,13 +25,13 @@ def delay_seconds(attempt: int, reply: Reply | None = None) -> float:
     capped at 1.5 seconds.
     """
     if reply is not None and reply.status in {429, 503}:
-        seconds = _told_seconds({name.lower(): value for name, value in reply.headers.items()})
+        seconds = _parse_retry_after({name.lower(): value for name, value in reply.headers.items()})
         if seconds is not None:
             return min(max(seconds, 0.0), TOLD_SECONDS_MAX)
     return min(DELAY_SECONDS_MIN * (1 << attempt), DELAY_SECONDS_MAX)
 
 
-def _told_seconds(headers: Mapping[str, str]) -> float | None:
+def _parse_retry_after(headers: Mapping[str, str]) -> float | None:
     """Return Retry-After (RFC 9110, section 10.2.3) in seconds, or None. A date is relative to the Date header."""
     given = headers.get("retry-after", "").strip()
     if given.isascii() and given.isdigit():

@@ -97,7 +97,7 @@ def parse_secret(body: Body) -> Secret:
     return Secret(
         request_id=str(body.get("request_id") or ""),
         lease_id=str(body.get("lease_id") or ""),
-        lease_duration=_integer(body.get("lease_duration")),
+        lease_duration=_coerce_integer(body.get("lease_duration")),
         renewable=body.get("renewable") is True,
         data=data if isinstance(data, dict) else None,
         warnings=[str(line) for line in warnings] if isinstance(warnings, list) and warnings else None,
@@ -107,5 +107,5 @@ def parse_secret(body: Body) -> Secret:
     )
 
 
-def _integer(value: Any) -> int:
+def _coerce_integer(value: Any) -> int:
     return value if isinstance(value, int) else 0

@@ -54,8 +54,8 @@ def settings_from_environment(environment: Mapping[str, str]) -> Settings:
         client_key=variable(environment, "CLIENT_KEY"),
         tls_server_name=variable(environment, "TLS_SERVER_NAME"),
         skip_verify=is_true(environment, "SKIP_VERIFY"),
-        timeout_seconds=_timeout(variable(environment, "CLIENT_TIMEOUT")),
-        retries_max=_retries(variable(environment, "MAX_RETRIES")),
+        timeout_seconds=_parse_timeout(variable(environment, "CLIENT_TIMEOUT")),
+        retries_max=_parse_retries(variable(environment, "MAX_RETRIES")),
         wrap_ttl=variable(environment, "WRAP_TTL"),
         proxy=variable(environment, "PROXY_ADDR") or variable(environment, "HTTP_PROXY"),
         disable_redirects=is_true(environment, "DISABLE_REDIRECTS"),
@@ -63,7 +63,7 @@ def settings_from_environment(environment: Mapping[str, str]) -> Settings:
     )
 
 
-def _timeout(text: str) -> float:
+def _parse_timeout(text: str) -> float:
     if not text:
         return TIMEOUT_SECONDS_DEFAULT
     try:
@@ -72,7 +72,7 @@ def _timeout(text: str) -> float:
         raise SettingsInvalid("could not parse VAULT_CLIENT_TIMEOUT") from error
 
 
-def _retries(text: str) -> int:
+def _parse_retries(text: str) -> int:
     """Parse the retry count. The default is 0, as in Vault's CLI; only its Go library defaults to 2."""
     if not text:
         return 0

@@ -26,7 +26,7 @@ def decode_document(content: bytes, name: str) -> str:
     try:
         text = content.decode("utf-8-sig" if marked == "UTF-8" else marked or "utf-8")
     except UnicodeDecodeError as error:
-        raise ValueError(_reason(error, name, marked or "UTF-8")) from error
+        raise ValueError(_describe_decode_error(error, name, marked or "UTF-8")) from error
     if "\r" in text and "\n" not in text:
         text = text.replace("\r", "\n")  # otherwise a comment on the first line would swallow the rest
     if "\x00" in text:
@@ -43,9 +43,9 @@ def decode_value(content: bytes, name: str) -> str:
         marked = marked_encoding(content)
         if marked not in {"", "UTF-8"}:
             raise ValueError(f"{name} is {marked}, not UTF-8") from error
-        raise ValueError(_reason(error, name, "UTF-8")) from error
+        raise ValueError(_describe_decode_error(error, name, "UTF-8")) from error
 
 
-def _reason(error: UnicodeDecodeError, name: str, encoding: str) -> str:
+def _describe_decode_error(error: UnicodeDecodeError, name: str, encoding: str) -> str:
     line = error.object.count(b"\n", 0, error.start) + 1
     return f"{name} is not {encoding}: line {line} has the byte 0x{error.object[error.start]:02x}"

@@ -98,14 +98,14 @@ def token_helper(environment: Mapping[str, str]) -> TokenHelper:
     """Return the token helper from the user's configuration, or else the token file. Raises TokenHelperFailed."""
     home = environment.get("HOME", "") or os.path.expanduser("~")  # noqa: PTH111  -- pathlib costs 5 ms
     path = variable(environment, "CONFIG_PATH") or os.path.join(home, CONFIG_FILE)  # noqa: PTH118
-    program = _configured_program(path)
+    program = _read_configured_program(path)
     if program:
         given = {"VAULT_ADDR": variable(environment, "ADDR") or "https://127.0.0.1:8200"}
         return ProgramTokenHelper(program, {**environment, **given})
     return FileTokenHelper(variable(environment, "TOKEN_PATH") or os.path.join(home, TOKEN_FILE))  # noqa: PTH118
 
 
-def _configured_program(path: str) -> str:
+def _read_configured_program(path: str) -> str:
     try:
         with open(path, "rb") as file:  # noqa: PTH123
             content = file.read(CONFIG_BYTES_MAX)

@@ -73,7 +73,7 @@ def open_connection(
         return UnixConnection(target.socket_path, timeout), None
     scheme, host = target.url.scheme, target.url.hostname or ""
     port = target.url.port or PORTS[scheme]
-    proxy = _proxy(settings, target.url)
+    proxy = _select_proxy(settings, target.url)
     if proxy is None:
         if scheme == "http":
             return http.client.HTTPConnection(host, port, timeout=timeout), None
@@ -93,10 +93,12 @@ def credentials_of(address: SplitResult) -> str:
     return f"Basic {b64encode(given).decode()}"
 
 
-def _proxy(settings: Settings, url: SplitResult) -> SplitResult | None:
+def _select_proxy(settings: Settings, url: SplitResult) -> SplitResult | None:
     text: str | None = settings.proxy
     if not text:
-        if not any(os.environ.get(name) for name in (f"{url.scheme}_proxy", f"{url.scheme}_proxy".upper())):
+        if not any(
+            os.environ.get(name) for name in (f"{url.scheme}_select_proxy", f"{url.scheme}_select_proxy".upper())
+        ):
             return None
         from urllib.request import getproxies_environment  # noqa: PLC0415  -- slow to import; proxies are rare
 

@@ -20,72 +20,72 @@ def tls_context(settings: Settings) -> ssl.SSLContext:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     else:
-        _load_authorities(context, settings)
+        _load_cas(context, settings)
     if bool(settings.client_cert) != bool(settings.client_key):
         raise SettingsInvalid("both client cert and client key must be provided")
     if settings.client_cert:
-        _load_own(context, settings.client_cert, settings.client_key)
+        _load_client_certificate(context, settings.client_cert, settings.client_key)
     return context
 
 
-def _load_authorities(context: ssl.SSLContext, settings: Settings) -> None:
+def _load_cas(context: ssl.SSLContext, settings: Settings) -> None:
     if settings.ca_cert:
-        _trust(context, settings.ca_cert)
+        _load_ca_file(context, settings.ca_cert)
     elif settings.ca_cert_pem:
         try:
-            context.load_verify_locations(cadata=_plain(settings.ca_cert_pem))
+            context.load_verify_locations(cadata=_strip_non_ascii(settings.ca_cert_pem))
         except ssl.SSLError as error:
-            raise _untrusted(settings.ca_cert_pem, "VAULT_CACERT_BYTES") from error
+            raise _build_ca_error(settings.ca_cert_pem, "VAULT_CACERT_BYTES") from error
     elif settings.ca_path:
         for folder, _, names in os.walk(settings.ca_path):
             for name in sorted(names):
-                _trust(context, os.path.join(folder, name))  # noqa: PTH118  -- pathlib costs 5 ms
+                _load_ca_file(context, os.path.join(folder, name))  # noqa: PTH118  -- pathlib costs 5 ms
     else:
         context.load_default_certs()
 
 
-def _trust(context: ssl.SSLContext, path: str) -> None:
+def _load_ca_file(context: ssl.SSLContext, path: str) -> None:
     """Trust the certificates in a file: DER, or PEM, which may have a byte-order mark or CR line endings."""
-    content = _read(path)
+    content = _read_file(path)
     try:
         if content.startswith(_SEQUENCE):
             context.load_verify_locations(cadata=content)
         elif marked_encoding(content):  # OpenSSL would skip the first certificate, or all of them
-            context.load_verify_locations(cadata=_plain(_text(content, path)))
+            context.load_verify_locations(cadata=_strip_non_ascii(_decode_file(content, path)))
         elif b"\r" in content and b"\n" not in content:
-            context.load_verify_locations(cadata=_plain(content.replace(b"\r", b"\n").decode("latin-1")))
+            context.load_verify_locations(cadata=_strip_non_ascii(content.replace(b"\r", b"\n").decode("latin-1")))
         else:
             context.load_verify_locations(cafile=path)
     except ssl.SSLError as error:
-        raise _untrusted(_text(content, path), path) from error
+        raise _build_ca_error(_decode_file(content, path), path) from error
     except OSError as error:
-        raise _refused(f"open {path}: {(error.strerror or '').lower()}") from error
+        raise _build_load_error(f"open {path}: {(error.strerror or '').lower()}") from error
 
 
-def _load_own(context: ssl.SSLContext, cert: str, key: str) -> None:
+def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> None:
     """Load the client certificate and key, which OpenSSL can read only from files."""
     from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_in  # noqa: PLC0415  -- rarely needed
 
     for path, wanted in ((cert, CERTIFICATE), (key, KEY)):
-        content = _read(path)
+        content = _read_file(path)
         if marked := marked_encoding(content):
-            raise _refused(f"{path} begins with the byte-order mark of {marked}: save it as UTF-8 without one")
+            raise _build_load_error(f"{path} begins with the byte-order mark of {marked}: save it as UTF-8 without one")
         if b"\r" in content and b"\n" not in content and not content.startswith(_SEQUENCE):
-            raise _refused(f"the lines of {path} end in CR alone: convert them to LF")
+            raise _build_load_error(f"the lines of {path} end in CR alone: convert them to LF")
         if (fault := fault_in(content, path, wanted)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
-            raise _refused(fault)
+            raise _build_load_error(fault)
     try:
         context.load_cert_chain(cert, key)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise _refused(f"the private key in {key} is not that of the certificate in {cert}") from error
+            raise _build_load_error(f"the private key in {key} is not that of the certificate in {cert}") from error
         reason = (error.reason or "unknown").lower().replace("_", " ")
-        raise _refused(f"{cert} or {key} is damaged: {reason}") from error
+        raise _build_load_error(f"{cert} or {key} is damaged: {reason}") from error
     except OSError as error:
-        raise _refused(f"open {cert} or {key}: {(error.strerror or '').lower()}") from error
+        raise _build_load_error(f"open {cert} or {key}: {(error.strerror or '').lower()}") from error
 
 
-def _read(path: str) -> bytes:
+def _read_file(path: str) -> bytes:
     """Read a file, but return no bytes for a pipe, which can be read only once. Raises SettingsInvalid."""
     if os.path.exists(path) and not os.path.isfile(path):  # noqa: PTH110, PTH113  -- pathlib costs 5 ms
         return b""
@@ -93,26 +93,28 @@ def _read(path: str) -> bytes:
         with open(path, "rb") as file:  # noqa: PTH123
             return file.read()
     except OSError as error:
-        raise _refused(f"open {path}: {(error.strerror or '').lower()}") from error
+        raise _build_load_error(f"open {path}: {(error.strerror or '').lower()}") from error
 
 
-def _text(content: bytes, path: str) -> str:
+def _decode_file(content: bytes, path: str) -> str:
     try:
         return decode_document(content, path)
     except ValueError as error:
-        raise _refused(str(error)) from error
+        raise _build_load_error(str(error)) from error
 
 
-def _plain(text: str) -> str:
+def _strip_non_ascii(text: str) -> str:
     """Drop non-ASCII characters, which `ssl` rejects and which PEM can contain only in comments."""
     return text.encode("ascii", "ignore").decode()
 
 
-def _untrusted(text: str, name: str) -> SettingsInvalid:
+def _build_ca_error(text: str, name: str) -> SettingsInvalid:
     from strongroom_node.sdk.pem_files import CERTIFICATE, fault_in  # noqa: PLC0415  -- needed only for errors
 
-    return _refused(fault_in(text.encode(errors="replace"), name, CERTIFICATE) or f"{name}: the certificate is damaged")
+    return _build_load_error(
+        fault_in(text.encode(errors="replace"), name, CERTIFICATE) or f"{name}: the certificate is damaged"
+    )
 
 
-def _refused(reason: str) -> SettingsInvalid:
+def _build_load_error(reason: str) -> SettingsInvalid:
     return SettingsInvalid(f"Error loading TLS files: {reason}")

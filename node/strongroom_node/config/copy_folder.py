@@ -23,28 +23,28 @@ def with_copy_folder(config: ServerConfig, environ: Mapping[str, str]) -> Server
     storage = config.storage
     if storage is None or storage.type != "postgresql" or "path" in storage.settings:
         return config
-    settings = {**storage.settings, "path": str(_choose_folder(config, environ))}
+    settings = {**storage.settings, "path": str(_choose_directory(config, environ))}
     return replace(config, storage=replace(storage, settings=settings))
 
 
 def claim_folder(folder: Path, config: ServerConfig) -> None:
     """Claim the legacy directory for this node, so that no other node picks it while this one is stopped."""
-    if folder == _locate_legacy_folder():
+    if folder == _locate_legacy_directory():
         replace_file(folder / _OWNER_FILE, _hash_node(config).encode())
 
 
-def _choose_folder(config: ServerConfig, environ: Mapping[str, str]) -> Path:
+def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
     if state := environ.get("STATE_DIRECTORY", "").partition(":")[0]:
         return Path(state)
     if os.access(_CONTAINER_FOLDER, os.W_OK | os.X_OK):
         return _CONTAINER_FOLDER
-    legacy, node = _locate_legacy_folder(), _hash_node(config)
+    legacy, node = _locate_legacy_directory(), _hash_node(config)
     own = legacy.with_name(f"{legacy.name}-{node}")
     # The legacy directory may hold undelivered audit records, so the first node that finds it free keeps it.
     return legacy if not own.exists() and _is_available(legacy, node) else own
 
 
-def _locate_legacy_folder() -> Path:
+def _locate_legacy_directory() -> Path:
     return Path(tempfile.gettempdir()) / f"strongroom-{os.getuid()}"
 
 

@@ -58,9 +58,9 @@ def apply_environment(
     if unlocked is not None and value_of(*unlocked, values.boolean):
         changes["user_lockout"] = {"all": {"disable_lockout": True}}
     if config.storage is not None:
-        changes["storage"] = _storage(config.storage, environ)
+        changes["storage"] = _override_storage(config.storage, environ)
     chosen = variable(environ, "SEAL_TYPE")
-    seals = config.seals if chosen is None else _seals(config.seals, chosen[1].lower())
+    seals = config.seals if chosen is None else _select_seals(config.seals, chosen[1].lower())
     changes["seals"] = tuple(with_environment(seal, environ) for seal in seals)
     return replace(config, **changes)
 
@@ -73,7 +73,7 @@ def value_of(name: str, text: str, read: Callable[[str, Value], Any]) -> Any:
         raise ConfigInvalid(error.reason) from None
 
 
-def _storage(storage: StorageConfig, environ: Mapping[str, str]) -> StorageConfig:
+def _override_storage(storage: StorageConfig, environ: Mapping[str, str]) -> StorageConfig:
     if storage.type == "postgresql":
         url = variable(environ, "PG_CONNECTION_URL")
         return storage if url is None else replace(storage, settings={**storage.settings, "connection_url": url[1]})
@@ -94,7 +94,7 @@ def _storage(storage: StorageConfig, environ: Mapping[str, str]) -> StorageConfi
     return replace(storage, raft=raft)
 
 
-def _seals(seals: tuple[SealConfig, ...], kind: str) -> tuple[SealConfig, ...]:
+def _select_seals(seals: tuple[SealConfig, ...], kind: str) -> tuple[SealConfig, ...]:
     """Select the enabled stanza of a type, or an empty one that its variables will fill. Keep disabled stanzas."""
     chosen = [seal for seal in seals if seal.type == kind and not seal.disabled]
     others = [seal for seal in seals if seal.disabled]

@@ -165,16 +165,16 @@ def decode_listener(block: Block, report: Report) -> ListenerConfig:
         raise HCLError(block.position, f'unsupported listener type "{given["type"]}"; there are tcp and unix')
     given["address"] = given.get("address") or _DEFAULT_ADDRESSES[given["type"]]
     if "tls_cipher_suites" in given:
-        given["tls_cipher_suites"] = _offered(given["tls_cipher_suites"], block, report)
+        given["tls_cipher_suites"] = _filter_cipher_suites(given["tls_cipher_suites"], block, report)
     made = ListenerConfig(**given, shown={k: v for k, v in to_plain(block.body).items() if k not in _HIDDEN})
-    _check(made, block.position)
+    _check_listener(made, block.position)
     try:
-        return _filled(made)
+        return _apply_defaults(made)
     except AddressInvalid as error:
         raise HCLError(block.position, str(error)) from None
 
 
-def _offered(suites: tuple[str, ...], block: Block, report: Report) -> tuple[str, ...]:
+def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: Report) -> tuple[str, ...]:
     """Drop retired suites with a warning. Raises HCLError for an unknown name, or if no suite is left."""
     value = block.body.find("tls_cipher_suites")
     position = block.position if value is None else value.position
@@ -191,7 +191,7 @@ def _offered(suites: tuple[str, ...], block: Block, report: Report) -> tuple[str
     return tuple(name for name in names if name not in RETIRED)
 
 
-def _check(made: ListenerConfig, position: Position) -> None:
+def _check_listener(made: ListenerConfig, position: Position) -> None:
     checks = (
         (made.tls_min_version in _TLS_VERSIONS, f"tls_min_version must be one of {', '.join(_TLS_VERSIONS)}"),
         (made.tls_max_version in _TLS_VERSIONS, f"tls_max_version must be one of {', '.join(_TLS_VERSIONS)}"),
@@ -245,7 +245,7 @@ def _uses_acme(made: ListenerConfig) -> bool:
     return bool(made.tls_acme_email or made.tls_acme_domains or made.tls_acme_ca_directory)
 
 
-def _filled(made: ListenerConfig) -> ListenerConfig:
+def _apply_defaults(made: ListenerConfig) -> ListenerConfig:
     """Expand address templates, and fill in the default request size limit and cluster address (the next port)."""
     if made.type == "unix":
         return made

@@ -85,14 +85,14 @@ def merge(
     try:
         for source in sources:
             _add_source(state, source)
-        return _finished(state, base, environ, is_reload=is_reload)
+        return _finalize_config(state, base, environ, is_reload=is_reload)
     except ConfigInvalid as error:
         read = [f"read: {source}" for source in sources]
         error.details = (*read, *(f"warning: {notice}" for notice in state.notices))
         raise
 
 
-def _finished(state: _Merge, base: ServerConfig, environ: Mapping[str, str], *, is_reload: bool) -> Loaded:
+def _finalize_config(state: _Merge, base: ServerConfig, environ: Mapping[str, str], *, is_reload: bool) -> Loaded:
     """Apply the environment to the merged settings and validate the result. Raises ConfigInvalid."""
     config = replace(
         base,
@@ -103,8 +103,8 @@ def _finished(state: _Merge, base: ServerConfig, environ: Mapping[str, str], *, 
         user_lockout={**base.user_lockout, **state.lockout},
     )
     passed_over = {"log_level"} if is_reload and "log_level" in state.given else set()
-    config = _with_lease_ttls(_with_addresses(apply_environment(config, environ, passed_over)), state.given)
-    _check(config)
+    config = _resolve_lease_ttls(_resolve_addresses(apply_environment(config, environ, passed_over)), state.given)
+    _check_config(config)
     config = with_copy_folder(config, environ)
     state.notices += notices_of(config, state.given)
     return Loaded(config, tuple(state.notices), state.given)
@@ -114,14 +114,14 @@ def _add_source(state: _Merge, source: Source) -> None:
     """Merge one source into `state`. Raises ConfigInvalid."""
     report = Report(source.name)
     try:
-        _add(state, source.tree, report)
+        _merge_document(state, source.tree, report)
     except HCLError as error:
         raise report.invalid(error) from None
     finally:
         state.notices += report.notices
 
 
-def _add(state: _Merge, tree: ObjectValue, report: Report) -> None:
+def _merge_document(state: _Merge, tree: ObjectValue, report: Report) -> None:
     """Merge the settings and stanzas of one document into `state`. Raises HCLError."""
     state.scalars |= decode(SCALARS, tree, report, _BLOCKS)
     _add_storage(state, tree, report)
@@ -131,7 +131,7 @@ def _add(state: _Merge, tree: ObjectValue, report: Report) -> None:
     if len(state.listeners) > LISTENERS_MAX or len(state.seals) > SEALS_MAX:
         raise HCLError(tree.position, "too many listener or seal stanzas")
     for block in stanzas(tree, "telemetry", labels=0):
-        _put(state, "telemetry", decode_telemetry(block.body, report), report, block)
+        _set_stanza(state, "telemetry", decode_telemetry(block.body, report), report, block)
     for block in stanzas(tree, "service_registration"):
         state.registrations |= decode_registration(block, report)
     for block in stanzas(tree, "user_lockout"):
@@ -142,7 +142,7 @@ def _add(state: _Merge, tree: ObjectValue, report: Report) -> None:
         state.given[known[0] if known else _STORAGE.get(name, name)] = report.place(item.position)
 
 
-def _put(state: _Merge, name: str, value: Any, report: Report, block: Block) -> None:
+def _set_stanza(state: _Merge, name: str, value: Any, report: Report, block: Block) -> None:
     """Set a stanza that can occur only once. It replaces an earlier one entirely; their settings are not merged."""
     earlier = state.given.get(name)
     if earlier is not None and state.scalars.get(name) != value:
@@ -159,7 +159,7 @@ def _add_storage(state: _Merge, tree: ObjectValue, report: Report) -> None:
             if target in seen:
                 raise HCLError(block.position, f"only one {target} stanza is allowed")
             seen.add(target)
-            _put(state, target, decode_storage(name, block, report), report, block)
+            _set_stanza(state, target, decode_storage(name, block, report), report, block)
 
 
 def _add_lockout(state: _Merge, block: Block, report: Report) -> None:
@@ -180,7 +180,7 @@ def _add_listener(state: _Merge, listener: ListenerConfig, place: Place) -> None
     state.listeners.append((listener, place))
 
 
-def _with_addresses(config: ServerConfig) -> ServerConfig:
+def _resolve_addresses(config: ServerConfig) -> ServerConfig:
     """Expand address templates. Legacy address settings in the storage stanza apply if the top level has none."""
     old: Mapping[str, Any] = config.storage.settings if config.storage is not None else {}
     try:
@@ -194,7 +194,7 @@ def _with_addresses(config: ServerConfig) -> ServerConfig:
         raise ConfigInvalid(str(error)) from None
 
 
-def _with_lease_ttls(config: ServerConfig, given: Mapping[str, Place]) -> ServerConfig:
+def _resolve_lease_ttls(config: ServerConfig, given: Mapping[str, Place]) -> ServerConfig:
     """Resolve the lease TTLs. Raises ConfigInvalid if an explicit default exceeds the maximum.
 
     0 selects the built-in value, and an unset default is capped at the maximum.
@@ -208,7 +208,7 @@ def _with_lease_ttls(config: ServerConfig, given: Mapping[str, Place]) -> Server
     return replace(config, default_lease_ttl=default, max_lease_ttl=longest)
 
 
-def _check(config: ServerConfig) -> None:
+def _check_config(config: ServerConfig) -> None:
     """Raise ConfigInvalid if the configuration is invalid or needs a feature that this version lacks."""
     if config.storage is None:
         raise ConfigInvalid("A storage backend must be specified")
@@ -218,7 +218,7 @@ def _check(config: ServerConfig) -> None:
     _check_seals(config.seals)
 
 
-def _at(place: Place | None) -> str:
+def _format_location(place: Place | None) -> str:
     return "" if place is None else f"{place}: "
 
 
@@ -228,16 +228,20 @@ def _check_seals(seals: Sequence[SealConfig]) -> None:
         if not availability.has_seal(seal.type):
             known = ", ".join(sorted(availability.SEAL_TYPES))
             raise ConfigInvalid(
-                f'{_at(seal.place)}seal "{seal.type}" is not available in this version; there are {known}'
+                f'{_format_location(seal.place)}seal "{seal.type}" is not available in this version; there are {known}'
             )
         if seal.disabled and seal.type == "shamir":
-            raise ConfigInvalid(f'{_at(seal.place)}seal "shamir" cannot be disabled: leave the stanza out')
+            raise ConfigInvalid(f'{_format_location(seal.place)}seal "shamir" cannot be disabled: leave the stanza out')
     active = [seal for seal in seals if not seal.disabled]
     if len(active) > 1:
-        raise ConfigInvalid(f"{_at(active[1].place)}several seals at once are not available in this version")
+        raise ConfigInvalid(
+            f"{_format_location(active[1].place)}several seals at once are not available in this version"
+        )
     disabled = [seal for seal in seals if seal.disabled]
     if len(disabled) > 1:
-        raise ConfigInvalid(f"{_at(disabled[1].place)}only one seal may be disabled: the one that a migration leaves")
+        raise ConfigInvalid(
+            f"{_format_location(disabled[1].place)}only one seal may be disabled: the one that a migration leaves"
+        )
 
 
 def _check_storage(storage: StorageConfig) -> None:
@@ -246,8 +250,10 @@ def _check_storage(storage: StorageConfig) -> None:
         reason = f"unknown storage type {storage.type}"
         if storage.type in availability.KNOWN_STORAGE_TYPES:
             reason = f'storage "{storage.type}" is not available in this version'
-        raise ConfigInvalid(f"{_at(storage.place)}{reason}; there are {known}")
+        raise ConfigInvalid(f"{_format_location(storage.place)}{reason}; there are {known}")
     if storage.type in ("file", "raft") and not storage.path:
-        raise ConfigInvalid(f"{_at(storage.place)}'path' must be set")
+        raise ConfigInvalid(f"{_format_location(storage.place)}'path' must be set")
     if storage.type == "postgresql" and not storage.settings.get("connection_url"):
-        raise ConfigInvalid(f"{_at(storage.place)}'connection_url' must be set, here or as VAULT_PG_CONNECTION_URL")
+        raise ConfigInvalid(
+            f"{_format_location(storage.place)}'connection_url' must be set, here or as VAULT_PG_CONNECTION_URL"
+        )

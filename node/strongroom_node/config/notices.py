@@ -15,10 +15,14 @@ _LOOPBACK = ("http://127.0.0.1", "http://[::1]", "http://localhost")
 
 def notices_of(config: ServerConfig, given: Mapping[str, Place]) -> list[Notice]:
     """Return all notices about a configuration. `given` holds the locations of the explicit settings."""
-    return [*_top_level(config, given), *_inside(config), *_advice(config, given)]
+    return [
+        *_report_ignored_top_level(config, given),
+        *_report_ignored_in_stanzas(config),
+        *_report_risky_settings(config, given),
+    ]
 
 
-def _top_level(config: ServerConfig, given: Mapping[str, Place]) -> Iterator[Notice]:
+def _report_ignored_top_level(config: ServerConfig, given: Mapping[str, Place]) -> Iterator[Notice]:
     if config.ha_storage is not None and not _has_lock(config):
         place = config.ha_storage.place
         yield Notice(f'ha_storage "{config.ha_storage.type}" is not available in this version', place)
@@ -35,30 +39,30 @@ def _has_lock(config: ServerConfig) -> bool:
     return kinds == ["postgresql", "consul"]
 
 
-def _inside(config: ServerConfig) -> Iterator[Notice]:
+def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[Notice]:
     for listener in config.listeners:
-        for name in _changed(listener, availability.LISTENER_PREFIXES):
+        for name in _list_changed_fields(listener, availability.LISTENER_PREFIXES):
             yield Notice(f"{name} of the listener on {listener.address} has no effect in this version")
         if listener.profiling.unauthenticated_pprof_access:
             yield Notice(f"profiling of the listener on {listener.address} has no effect in this version")
-    for name in _changed(config.telemetry, availability.TELEMETRY_PREFIXES):
+    for name in _list_changed_fields(config.telemetry, availability.TELEMETRY_PREFIXES):
         yield Notice(f"{name} of telemetry has no effect in this version")
     if config.storage is not None and config.storage.raft is not None:
         place = config.storage.place
-        for name in _changed(config.storage.raft, availability.RAFT_PREFIXES):
+        for name in _list_changed_fields(config.storage.raft, availability.RAFT_PREFIXES):
             yield Notice(f'{name} of storage "raft" has no effect in this version', place)
 
 
-def _advice(config: ServerConfig, given: Mapping[str, Place]) -> Iterator[Notice]:
+def _report_risky_settings(config: ServerConfig, given: Mapping[str, Place]) -> Iterator[Notice]:
     if config.storage is not None and config.storage.type == "inmem" and config.storage.place is not None:
         yield Notice('storage "inmem" keeps nothing: all data is lost when the server stops', config.storage.place)
     if config.storage is not None and config.storage.type == "raft" and not config.cluster_addr:
         yield Notice('cluster_addr should be set with storage "raft"', config.storage.place)
     for seal in config.seals:
         if seal.type == "transit":
-            yield from _transit_advice(seal)
+            yield from _report_transit_risks(seal)
         elif seal.type == "static":
-            yield from _static_advice(seal)
+            yield from _report_static_key_paths(seal)
     if config.raw_storage_endpoint:
         yield Notice(
             "raw_storage_endpoint opens sys/raw to every token with sudo on it", given.get("raw_storage_endpoint")
@@ -70,7 +74,7 @@ def _advice(config: ServerConfig, given: Mapping[str, Place]) -> Iterator[Notice
             yield Notice(f"tls_min_version of the listener on {listener.address} allows versions known to be weak")
 
 
-def _transit_advice(seal: SealConfig) -> Iterator[Notice]:
+def _report_transit_risks(seal: SealConfig) -> Iterator[Notice]:
     address = str(seal.settings.get("address", ""))
     if address.startswith("http://") and not address.startswith(_LOOPBACK):
         yield Notice('seal "transit" reaches its server without TLS: its token travels in clear', seal.place)
@@ -78,7 +82,7 @@ def _transit_advice(seal: SealConfig) -> Iterator[Notice]:
         yield Notice('seal "transit" does not verify its server: whoever answers gets the token', seal.place)
 
 
-def _static_advice(seal: SealConfig) -> Iterator[Notice]:
+def _report_static_key_paths(seal: SealConfig) -> Iterator[Notice]:
     """Warn about a path of exactly 32 characters, which is a valid raw key and may already protect a store."""
     for name in ("current_key", "previous_key"):
         value = str(seal.settings.get(name, ""))
@@ -87,7 +91,7 @@ def _static_advice(seal: SealConfig) -> Iterator[Notice]:
             yield Notice(text, seal.place)
 
 
-def _changed(value: Any, prefixes: tuple[str, ...]) -> list[str]:
+def _list_changed_fields(value: Any, prefixes: tuple[str, ...]) -> list[str]:
     """Return the names of the fields that start with one of the prefixes and differ from their defaults."""
     return [
         declared.name

@@ -60,7 +60,7 @@ def plan_reload(old: ServerConfig, new: ServerConfig) -> Reload:
         if name == "listeners" or getattr(old, name) == getattr(new, name):
             continue
         (changed if name in RELOADED else waiting).append(name)
-    listeners, waiting_listeners = _listeners(old, new)
+    listeners, waiting_listeners = _plan_listener_reload(old, new)
     config = replace(old, listeners=listeners, **{name: getattr(new, name) for name in changed})
     return Reload(
         config,
@@ -70,7 +70,7 @@ def plan_reload(old: ServerConfig, new: ServerConfig) -> Reload:
     )
 
 
-def _listeners(old: ServerConfig, new: ServerConfig) -> tuple[tuple[ListenerConfig, ...], list[str]]:
+def _plan_listener_reload(old: ServerConfig, new: ServerConfig) -> tuple[tuple[ListenerConfig, ...], list[str]]:
     """Return the running listeners with reloadable changes applied, and the rest as `listener ADDRESS: SETTING`."""
     wanted = {(listener.type, listener.address): listener for listener in new.listeners}
     kept: list[ListenerConfig] = []

@@ -33,13 +33,13 @@ def sanitized(config: ServerConfig) -> dict[str, Any]:
                 "cluster_addr": config.cluster_addr,
                 "disable_clustering": config.disable_clustering,
             }
-    made["telemetry"] = _telemetry(config.telemetry)
+    made["telemetry"] = _sanitize_telemetry(config.telemetry)
     if config.service_registration:
         made["service_registration"] = {"type": ",".join(config.service_registration)}
     return made
 
 
-def _telemetry(telemetry: TelemetryConfig) -> dict[str, Any]:
+def _sanitize_telemetry(telemetry: TelemetryConfig) -> dict[str, Any]:
     hidden = secret_names(TelemetryConfig)
     made = {name: "" if name in hidden else value for name, value in asdict(telemetry).items()}
     for name in _TELEMETRY_DURATIONS:

@@ -20,21 +20,21 @@ LEASE_TTL_SECONDS: Final = 2_764_800.0
 WORKERS_MAX: Final = 64
 
 
-def _log_level(name: str, value: Value) -> str:
+def _parse_log_level(name: str, value: Value) -> str:
     level = level_named(values.text(name, value) or "info")
     if level is None:
         raise HCLError(value.position, f"{name} must be trace, debug, info, warn or error")
     return level
 
 
-def _log_format(name: str, value: Value) -> str:
+def _parse_log_format(name: str, value: Value) -> str:
     given = values.text(name, value).strip().lower()
     if given not in ("", "standard", "json"):
         raise HCLError(value.position, f"{name} must be standard or json")
     return given or "standard"
 
 
-def _workers(name: str, value: Value) -> int:
+def _parse_workers(name: str, value: Value) -> int:
     """Parse the number of workers; `auto` becomes -1."""
     if isinstance(value, Literal) and value.text.lower() == "auto":
         return -1
@@ -87,8 +87,8 @@ class ServerConfig:
     detect_deadlocks: str = setting(values.text, "")
     experiments: tuple[str, ...] = setting(values.texts, ())
 
-    log_level: str = setting(_log_level, "info")
-    log_format: str = setting(_log_format, "standard")
+    log_level: str = setting(_parse_log_level, "info")
+    log_format: str = setting(_parse_log_format, "standard")
     log_file: str = setting(values.text, "")
     log_rotate_bytes: int = setting(values.size, 0)
     log_rotate_duration: float = setting(values.duration, 86_400.0)
@@ -119,7 +119,7 @@ class ServerConfig:
     allow_unauthenticated_workflows: bool = setting(values.boolean, default=False)
     administrative_namespace_path: str = setting(values.text, "")
     license_path: str = setting(values.text, "")
-    workers: int = setting(_workers, -1)
+    workers: int = setting(_parse_workers, -1)
     """Number of API worker processes in addition to the main process; -1 means one per spare core."""
 
 

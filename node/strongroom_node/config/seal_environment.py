@@ -54,7 +54,7 @@ def with_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig
     written = {name: value for name, value in seal.settings.items() if value}
     if str(written.get("disallow_env_vars", "")).lower() in {"true", "1", "t"}:
         return seal
-    found = _found(seal.type, environ)
+    found = _read_variables(seal.type, environ)
     stays = set(written) if seal.disabled else _WRITTEN_STAYS & set(written)
     if seal.type == "transit" and any(name.startswith("tls_") for name in seal.settings):
         stays |= {name for name in found if name.startswith("tls_")}
@@ -69,7 +69,7 @@ def with_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig
     return replace(seal, settings={**seal.settings, **found}) if found else seal
 
 
-def _found(kind: str, environ: Mapping[str, str]) -> dict[str, str]:
+def _read_variables(kind: str, environ: Mapping[str, str]) -> dict[str, str]:
     named = {name: variable(environ, ending) for name, ending in _NAMED.get(kind, {}).items()}
     found = {name: value[1] for name, value in named.items() if value is not None}
     for name, variables in _FOREIGN.get(kind, {}).items():

@@ -48,8 +48,8 @@ def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> lis
     if not given and config_path is not None:
         given = [config_path[1]]
     for path in given:
-        files = list(_files(Path(path)))
-        found += [Source(str(file), parse_source(str(file), _read(file))) for file in files]
+        files = list(_list_config_files(Path(path)))
+        found += [Source(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
         if not files:
             found.append(Source(f"{path}, a folder of which {' and '.join(_SUFFIXES)} files are read", parse("")))
     return found
@@ -63,7 +63,7 @@ def parse_source(name: str, text: str) -> ObjectValue:
         raise Report(name).invalid(error) from None
 
 
-def _files(path: Path) -> Iterator[Path]:
+def _list_config_files(path: Path) -> Iterator[Path]:
     """Yield the file itself, or a directory's configuration files without hidden files and editor backups."""
     if not path.is_dir():
         yield path
@@ -74,7 +74,7 @@ def _files(path: Path) -> Iterator[Path]:
             yield file
 
 
-def _read(file: Path) -> str:
+def _read_config_file(file: Path) -> str:
     try:
         with file.open("rb") as opened:
             raw = opened.read(FILE_BYTES_MAX + 1)

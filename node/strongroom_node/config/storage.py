@@ -132,7 +132,7 @@ def decode_storage(name: str, block: Block, report: Report) -> StorageConfig:
         given = decode({**raft_readers, **common}, body, report, {"retry_join", "type"})
         settings = {key: given.pop(key) for key in list(given) if key in common}
         joined = [item for spelled in spellings(body, "retry_join") for item in body.named(spelled)]
-        joins = tuple(_retry_join(item.value, report) for item in joined)
+        joins = tuple(_decode_retry_join(item.value, report) for item in joined)
         raft = RaftConfig(**given, retry_join=tuple(join for some in joins for join in some))
         if raft.performance_multiplier not in range(11):
             raise HCLError(block.position, "performance_multiplier must be from 0 to 10")
@@ -148,10 +148,10 @@ def retry_join_of_text(text: str) -> tuple[RetryJoin, ...]:
     """Parse `VAULT_RAFT_RETRY_JOIN`, a JSON list of objects. Raises HCLError."""
     tree = parse(f'{{"retry_join": {text}}}')
     value = tree.find("retry_join")
-    return () if value is None else _retry_join(value, Report("VAULT_RAFT_RETRY_JOIN"))
+    return () if value is None else _decode_retry_join(value, Report("VAULT_RAFT_RETRY_JOIN"))
 
 
-def _retry_join(value: Value, report: Report) -> tuple[RetryJoin, ...]:
+def _decode_retry_join(value: Value, report: Report) -> tuple[RetryJoin, ...]:
     found = []
     readers = readers_of(RetryJoin)
     for part in value.items if isinstance(value, ListValue) else (value,):

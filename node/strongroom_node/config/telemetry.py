@@ -9,7 +9,7 @@ from strongroom_node.config.report import Report
 from strongroom_node.hcl import HCLError, Kind, Literal, ObjectValue, Value
 
 
-def _period(name: str, value: Value) -> float:
+def _parse_period(name: str, value: Value) -> float:
     """Parse a duration; `none` becomes 0, which disables the feature."""
     if isinstance(value, Literal) and value.kind is Kind.STRING and value.text == "none":
         return 0.0
@@ -20,7 +20,7 @@ def _period(name: str, value: Value) -> float:
 class TelemetryConfig:
     """The `telemetry` stanza. Durations are in seconds."""
 
-    usage_gauge_period: float = setting(_period, 600.0)
+    usage_gauge_period: float = setting(_parse_period, 600.0)
     maximum_gauge_cardinality: int = setting(values.whole, 500)
     disable_hostname: bool = setting(values.boolean, default=False)
     enable_hostname_label: bool = setting(values.boolean, default=False)

@@ -22,7 +22,7 @@ _STATUS: Final = re.compile(r"default|[1-5](xx|[0-9]{2})\Z")
 _HEADER: Final = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+\Z")
 
 
-def _scalar(name: str, value: Value, wanted: str) -> Literal:
+def _require_scalar(name: str, value: Value, wanted: str) -> Literal:
     if not isinstance(value, Literal) or value.kind is Kind.NULL:
         raise HCLError(value.position, f"{name} must be {wanted}")
     return value
@@ -30,12 +30,12 @@ def _scalar(name: str, value: Value, wanted: str) -> Literal:
 
 def text(name: str, value: Value) -> str:
     """Read a string. A number or boolean is taken as written."""
-    return _scalar(name, value, "a string").text
+    return _require_scalar(name, value, "a string").text
 
 
 def boolean(name: str, value: Value) -> bool:
     """Read a boolean in any notation that Vault accepts."""
-    literal = _scalar(name, value, "true or false")
+    literal = _require_scalar(name, value, "true or false")
     word = literal.text.strip().lower()
     if word in _TRUE:
         return True
@@ -46,7 +46,7 @@ def boolean(name: str, value: Value) -> bool:
 
 def whole(name: str, value: Value) -> int:
     """Read an integer."""
-    literal = _scalar(name, value, "a whole number")
+    literal = _require_scalar(name, value, "a whole number")
     if isinstance(literal.value, int) and not isinstance(literal.value, bool):
         return literal.value
     if isinstance(literal.value, str) and _WHOLE.match(literal.value.strip()):
@@ -56,7 +56,7 @@ def whole(name: str, value: Value) -> int:
 
 def size(name: str, value: Value) -> int:
     """Read a size in bytes: an integer, optionally with a unit, such as `10mib`."""
-    literal = _scalar(name, value, "a size in bytes")
+    literal = _require_scalar(name, value, "a size in bytes")
     count = parse_size(literal.text)
     if count is None:
         raise HCLError(literal.position, f"{name} must be a size in bytes")
@@ -65,7 +65,7 @@ def size(name: str, value: Value) -> int:
 
 def duration(name: str, value: Value) -> float:
     """Read a duration in seconds: a number, or a string such as `90s`, `1h30m` or `5d`."""
-    literal = _scalar(name, value, "a duration")
+    literal = _require_scalar(name, value, "a duration")
     if literal.kind is not Kind.BOOL:
         try:
             seconds = parse_duration(literal.text)
@@ -80,7 +80,7 @@ def texts(name: str, value: Value) -> tuple[str, ...]:
     """Read a list of strings, or one comma-separated string."""
     if isinstance(value, ListValue):
         return tuple(text(name, part) for part in value.items)
-    joined = _scalar(name, value, "a list of strings").text
+    joined = _require_scalar(name, value, "a list of strings").text
     return tuple(part.strip() for part in joined.split(",") if part.strip())
 
 
@@ -97,7 +97,7 @@ def networks(name: str, value: Value) -> tuple[Network, ...]:
 
 def octal(name: str, value: Value) -> int:
     """Read a file mode. The digits are octal, whether written as a string or as a number."""
-    literal = _scalar(name, value, "an octal file mode")
+    literal = _require_scalar(name, value, "an octal file mode")
     digits = literal.text.lower().removeprefix("0o")
     if re.fullmatch(r"[0-7]{0,5}", digits) is None:
         raise HCLError(literal.position, f"{name} must be an octal file mode")
@@ -125,11 +125,11 @@ def response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, str]]
         for item in part.items:
             if _STATUS.match(item.name) is None:
                 raise HCLError(item.position, f'{name}: "default", a status or a class such as "2xx" must come first')
-            made.setdefault(item.name, {}).update(_headers(name, item.value))
+            made.setdefault(item.name, {}).update(_parse_headers(name, item.value))
     return made
 
 
-def _headers(name: str, value: Value) -> dict[str, str]:
+def _parse_headers(name: str, value: Value) -> dict[str, str]:
     made: dict[str, str] = {}
     for part in value.items if isinstance(value, ListValue) else (value,):
         if not isinstance(part, ObjectValue):

@@ -74,7 +74,7 @@ class Lexer:
         """Advance to the next token, skipping comments, and return its type."""
         found = self._match(self._text, self.end)
         if found is None:
-            return self._unusual()
+            return self._scan_slow_path()
         group = found.lastindex or 0
         word = found[group]
         self.end = end = found.end()
@@ -107,7 +107,7 @@ class Lexer:
         """Create an error for an illegal or unexpected token, with a hint about the likely cause."""
         return HCLError(self.source.position(self.at), reason, hint_at(self._text, self.at, is_json=self._is_json))
 
-    def _unusual(self) -> TokenType:
+    def _scan_slow_path(self) -> TokenType:
         """Scan a token that the fast pattern did not match."""
         text, before = self._text, self.end
         self._skip_blank()
@@ -124,7 +124,7 @@ class Lexer:
         self._tokens_left -= 1
         if self._tokens_left < 0:
             raise self.fault("too many tokens")
-        self._kind = self._json_token() if self._is_json else self._token()
+        self._kind = self._scan_json_token() if self._is_json else self._token()
         return self._kind
 
     def _skip_blank(self) -> None:
@@ -141,7 +141,7 @@ class Lexer:
             else:
                 return
 
-    def _take(self, kind: TokenType, value: str | float | bool | None, end: int) -> TokenType:
+    def _accept_token(self, kind: TokenType, value: str | float | bool | None, end: int) -> TokenType:
         self.value, self.end = value, end
         return kind
 
@@ -149,26 +149,26 @@ class Lexer:
         text, at = self._text, self.at
         char = text[at]
         if char == '"':
-            return self._quoted()
+            return self._scan_string()
         if char == "<":
-            return self._heredoc()
+            return self._scan_heredoc()
         if found := _NUMBER.match(text, at):
             is_float = bool(found[1] or found[2] or found[0].lstrip("-").startswith("."))
             return self._number(found[0], is_float, found.end())
-        return self._symbol()
+        return self._scan_symbol()
 
-    def _symbol(self) -> TokenType:
+    def _scan_symbol(self) -> TokenType:
         char = self._text[self.at]
         if char not in self._symbols:
             reasons = {"/": "expected '/' for comment", "\0": "unexpected null character (0x00)"}
             raise self.misplaced(reasons.get(char, "illegal char"))
-        return self._take(self._symbols[char], None, self.at + 1)
+        return self._accept_token(self._symbols[char], None, self.at + 1)
 
     def _number(self, text: str, is_float: bool, end: int) -> TokenType:
         if len(text) > _DIGITS_MAX:
             raise self.fault("number has too many digits")
         if is_float:
-            return self._take("FLOAT", float(text), end)
+            return self._accept_token("FLOAT", float(text), end)
         digits = text.lstrip("-").lower()
         base = 16 if digits.startswith("0x") else 8 if len(digits) > 1 and digits.startswith("0") else 10
         try:
@@ -178,20 +178,20 @@ class Lexer:
         value = -value if text.startswith("-") else value
         if not -(1 << 63) <= value < 1 << 63:
             raise self.fault("number is out of range")
-        return self._take("NUMBER", value, end)
+        return self._accept_token("NUMBER", value, end)
 
-    def _quoted(self) -> TokenType:
+    def _scan_string(self) -> TokenType:
         """Scan a string that contains escapes or `${...}`."""
-        end = self._string_end()
+        end = self._find_string_end()
         try:
             value = decode_string(self._text[self.at + 1 : end - 1])
         except EscapeInvalid as error:
             raise self.fault(str(error), self.at + 1 + error.offset) from None
         except ValueError as error:
             raise self.fault(str(error)) from None
-        return self._take("STRING", value, end)
+        return self._accept_token("STRING", value, end)
 
-    def _string_end(self) -> int:
+    def _find_string_end(self) -> int:
         """Return the offset after the closing quote. Quotes and newlines inside `${...}` do not close the string."""
         text, at, braces = self._text, self.at + 1, 0
         while True:
@@ -212,7 +212,7 @@ class Lexer:
             elif char == "}" and braces > 0:
                 braces -= 1
 
-    def _heredoc(self) -> TokenType:
+    def _scan_heredoc(self) -> TokenType:
         text = self._text
         head = _HEREDOC_HEAD.match(text, self.at)
         if head is None:
@@ -233,9 +233,9 @@ class Lexer:
                 raise self.fault("heredoc not terminated")
             at = newline + 1
         value = decode_heredoc(text[start:at], text[at:end].rstrip("\r").removesuffix(head[2]), head[1] == "-")
-        return self._take("HEREDOC", value, end)
+        return self._accept_token("HEREDOC", value, end)
 
-    def _json_token(self) -> TokenType:
+    def _scan_json_token(self) -> TokenType:
         text, at = self._text, self.at
         if text[at] == '"':
             found = _JSON_STRING.match(text, at)
@@ -245,11 +245,11 @@ class Lexer:
                 value = decode_json_string(found[1])
             except ValueError as error:
                 raise self.fault(str(error)) from None
-            return self._take("STRING", value, found.end())
+            return self._accept_token("STRING", value, found.end())
         if found := _JSON_NUMBER.match(text, at):
             return self._number(found[0], bool(found[1] or found[2]), found.end())
         if found := _JSON_WORD.match(text, at):
             if found[0] == "null":
-                return self._take("NULL", None, found.end())
-            return self._take("BOOL", found[0] == "true", found.end())
-        return self._symbol()
+                return self._accept_token("NULL", None, found.end())
+            return self._accept_token("BOOL", found[0] == "true", found.end())
+        return self._scan_symbol()

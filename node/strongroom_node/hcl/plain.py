@@ -31,13 +31,13 @@ def blocks(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
         if len(given) >= labels and isinstance(item.value, ObjectValue):
             yield Block(given, item.value, item)  # the common notation
             continue
-        yield from _unfold(given, item.value, labels - len(given), item)
+        yield from _unfold_blocks(given, item.value, labels - len(given), item)
 
 
-def _unfold(labels: tuple[str, ...], value: Value, missing: int, begin: Item | Value) -> Iterator[Block]:
+def _unfold_blocks(labels: tuple[str, ...], value: Value, missing: int, begin: Item | Value) -> Iterator[Block]:
     if isinstance(value, ListValue):
         for part in value.items:
-            yield from _unfold(labels, part, missing, part)
+            yield from _unfold_blocks(labels, part, missing, part)
         return
     if not isinstance(value, ObjectValue):
         return
@@ -46,7 +46,7 @@ def _unfold(labels: tuple[str, ...], value: Value, missing: int, begin: Item | V
         return
     for item in value.items:
         given = tuple(key.text for key in item.keys)
-        yield from _unfold(labels + given, item.value, missing - len(given), item)
+        yield from _unfold_blocks(labels + given, item.value, missing - len(given), item)
 
 
 def _holds_objects(item: Item) -> bool:

@@ -38,7 +38,7 @@ def decode_string(body: str) -> str:
             raise EscapeInvalid(at + 1)
         kind, start, at = piece.lastgroup, at, piece.end()
         if kind == "open":
-            end = _interpolation_end(body, at)
+            end = _find_interpolation_end(body, at)
             made += body[piece.start() : end].encode()
             at = end
         elif kind in ("text", "dollar"):
@@ -46,18 +46,18 @@ def decode_string(body: str) -> str:
         elif kind == "simple":
             made += _SIMPLE[piece["simple"]].encode()
         elif kind == "octal":
-            made += _byte(int(piece["octal"], 8), start)
+            made += _encode_byte(int(piece["octal"], 8), start)
         elif kind == "byte":
-            made += _byte(int(piece["byte"], 16), start)
+            made += _encode_byte(int(piece["byte"], 16), start)
         else:
-            made += _char(int(piece["short"] or piece["long"], 16), start)
+            made += _encode_code_point(int(piece["short"] or piece["long"], 16), start)
     try:
         return made.decode()
     except UnicodeDecodeError:
         raise ValueError("illegal UTF-8 encoding") from None
 
 
-def _interpolation_end(body: str, at: int) -> int:
+def _find_interpolation_end(body: str, at: int) -> int:
     depth = 1
     for brace in _BRACE.finditer(body, at):
         depth += 1 if brace[0] == "{" else -1
@@ -66,13 +66,13 @@ def _interpolation_end(body: str, at: int) -> int:
     raise ValueError("literal not terminated")
 
 
-def _byte(number: int, start: int) -> bytes:
+def _encode_byte(number: int, start: int) -> bytes:
     if number > 0xFF:
         raise EscapeInvalid(start + 1)
     return bytes((number,))
 
 
-def _char(number: int, start: int) -> bytes:
+def _encode_code_point(number: int, start: int) -> bytes:
     if number > 0x10FFFF or 0xD800 <= number <= 0xDFFF:
         raise EscapeInvalid(start + 1)
     return chr(number).encode()

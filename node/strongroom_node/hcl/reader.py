@@ -35,7 +35,7 @@ class _Scanner:
         self._source = self._lexer.source
         self._depth_left = limits.depth_max
 
-    def _literal(self, kind: Kind) -> Literal:
+    def _build_literal(self, kind: Kind) -> Literal:
         lexer = self._lexer
         value, at = lexer.value, lexer.at
         text = value if isinstance(value, str) else self._source.text[at : lexer.end]
@@ -46,7 +46,7 @@ class _Scanner:
         if self._depth_left < 0:
             raise self._lexer.fault("nested too deeply")
 
-    def _unknown(self, kind: TokenType) -> HCLError:
+    def _build_token_error(self, kind: TokenType) -> HCLError:
         lexer = self._lexer
         position = self._source.position(lexer.at)
         return lexer.misplaced(f"Unknown token: {position} {kind} {self._source.text[lexer.at : lexer.end]}")
@@ -56,9 +56,9 @@ class _Reader(_Scanner):
     """A recursive-descent parser for HCL 1, with the grammar and error messages of the original."""
 
     def document(self) -> ObjectValue:
-        return ObjectValue(self._items("EOF"), 0, self._source)
+        return ObjectValue(self._parse_items("EOF"), 0, self._source)
 
-    def _items(self, end: TokenType) -> tuple[Item, ...]:
+    def _parse_items(self, end: TokenType) -> tuple[Item, ...]:
         lexer = self._lexer
         items: list[Item] = []
         kind = lexer.next()
@@ -66,13 +66,13 @@ class _Reader(_Scanner):
             if kind == "EOF":
                 lexer.next()
                 raise lexer.fault("object expected closing RBRACE got: EOF")
-            items.append(self._item(kind))
+            items.append(self._parse_item(kind))
             kind = lexer.next()
             if kind == "COMMA":
                 kind = lexer.next()
         return tuple(items)
 
-    def _item(self, kind: TokenType) -> Item:
+    def _parse_item(self, kind: TokenType) -> Item:
         lexer = self._lexer
         keys: list[Key] = []
         while kind in ("IDENT", "STRING"):
@@ -82,24 +82,28 @@ class _Reader(_Scanner):
             assigned_at = lexer.at
             return Item(tuple(keys), self._value(), assigned_at)
         if kind == "LBRACE" and keys:
-            return Item(tuple(keys), self._object(), -1)
-        raise lexer.misplaced(_why_no_item(kind, keys))
+            return Item(tuple(keys), self._parse_object(), -1)
+        raise lexer.misplaced(_describe_item_error(kind, keys))
 
     def _value(self) -> Value:
         kind = self._lexer.next()
         literal = _LITERALS.get(kind)
         if literal is not None:
-            return self._literal(literal)
+            return self._build_literal(literal)
         if kind == "LBRACK":
             return self._list()
         if kind == "LBRACE":
-            return self._object()
-        raise self._lexer.fault("a value is missing at the end of the text") if kind == "EOF" else self._unknown(kind)
+            return self._parse_object()
+        raise (
+            self._lexer.fault("a value is missing at the end of the text")
+            if kind == "EOF"
+            else self._build_token_error(kind)
+        )
 
-    def _object(self) -> ObjectValue:
+    def _parse_object(self) -> ObjectValue:
         self._descend()
         at = self._lexer.at
-        items = self._items("RBRACE")
+        items = self._parse_items("RBRACE")
         self._depth_left += 1
         return ObjectValue(items, at, self._source)
 
@@ -118,9 +122,9 @@ class _Reader(_Scanner):
             needs_comma = True
             literal = _LITERALS.get(kind)
             if literal is not None:
-                items.append(self._literal(literal))
+                items.append(self._build_literal(literal))
             elif kind == "LBRACE":
-                items.append(self._object())
+                items.append(self._parse_object())
             elif kind == "LBRACK":
                 items.append(self._list())
             else:
@@ -129,7 +133,7 @@ class _Reader(_Scanner):
         return ListValue(tuple(items), at, self._source)
 
 
-def _why_no_item(kind: TokenType, keys: list[Key]) -> str:
+def _describe_item_error(kind: TokenType, keys: list[Key]) -> str:
     if kind == "ASSIGN":
         return "nested object expected: LBRACE got: ASSIGN" if keys else "no object keys found!"
     if kind == "LBRACE":
@@ -147,7 +151,7 @@ class _JSONReader(_Scanner):
 
     def document(self) -> ObjectValue:
         self._lexer.next()
-        made = self._object()
+        made = self._parse_object()
         kind = self._lexer.next()
         if kind != "EOF":
             raise self._lexer.misplaced(f"expected: EOF got: {kind}")
@@ -156,14 +160,14 @@ class _JSONReader(_Scanner):
     def _value(self, kind: TokenType) -> Value:
         literal = _LITERALS.get(kind)
         if literal is not None:
-            return self._literal(literal)
+            return self._build_literal(literal)
         if kind == "LBRACE":
-            return self._object()
+            return self._parse_object()
         if kind == "LBRACK":
             return self._list()
-        raise self._unknown(kind)
+        raise self._build_token_error(kind)
 
-    def _object(self) -> ObjectValue:
+    def _parse_object(self) -> ObjectValue:
         self._descend()
         lexer = self._lexer
         at = lexer.at
