@@ -1,7 +1,7 @@
-"""Reads a snapshot's file, checks that it is complete, and shows its description. Imports no server code.
+"""Reading and verification of snapshot files. Imports no server code.
 
-A snapshot is a gzip'd tar of `meta.json`, `state.bin`, `SHA256SUMS` and `SHA256SUMS.sealed`. Whose it is, only the
-server can check, which has the key of the seal.
+A snapshot is a gzipped tar of `meta.json`, `state.bin`, `SHA256SUMS` and `SHA256SUMS.sealed`. Only the server, which
+has the seal's key, can verify where a snapshot came from.
 """
 
 import gzip
@@ -15,7 +15,7 @@ from typing import Any, BinaryIO, Final, NamedTuple
 BLOCK_BYTES: Final = 512
 CHUNK_BYTES: Final = 1024 * 1024
 SMALL_BYTES_MAX: Final = 1024 * 1024
-"""Of every file but the state."""
+"""Size limit for every file except `state.bin`."""
 
 FILES: Final = ("meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed")
 _STATE: Final = "state.bin"
@@ -24,7 +24,7 @@ _SIZE_RECORD: Final = re.compile(rb"\d+ size=(\d{1,18})\n")
 
 
 class ArchiveBroken(Exception):
-    """A file is no whole snapshot; the message says why."""
+    """The file is not a complete snapshot; the message gives the reason."""
 
 
 class Archive(NamedTuple):
@@ -40,7 +40,7 @@ def read_archive(
     passed: Callable[[int], object] = lambda _count: None,
     take_state: Callable[[bytes], object] = lambda _chunk: None,
 ) -> Archive:
-    """Read a snapshot to its end and check its sums. Raises ArchiveBroken.
+    """Read a snapshot to its end and verify its checksums. Raises ArchiveBroken.
 
     `passed` receives the number of bytes read so far, and `take_state` each chunk of `state.bin`.
     """
@@ -66,7 +66,7 @@ def read_archive(
                     state_bytes = size
                 else:
                     small[name] = bytes(content)
-            while plain.read(CHUNK_BYTES):  # to the end, where gzip has a sum of its own
+            while plain.read(CHUNK_BYTES):  # read to the end, so that gzip verifies its own checksum
                 pass
     except (EOFError, OSError, zlib.error) as error:
         raise ArchiveBroken(f"it is cut short or damaged: {error}") from error
@@ -74,7 +74,7 @@ def read_archive(
 
 
 def read_meta(file: BinaryIO) -> dict[str, Any]:
-    """The description at the beginning of a snapshot, names in lower case; empty if there is none."""
+    """Read `meta.json` from the start of a snapshot, with lowercase keys. Return an empty dict on failure."""
     try:
         with gzip.GzipFile(fileobj=file, mode="rb") as plain:
             header = _header(plain)
@@ -105,7 +105,7 @@ def _checked(small: dict[str, bytes], digests: dict[str, str], state_bytes: int)
 
 
 def _header(plain: gzip.GzipFile) -> tuple[str, int] | None:
-    """Name and size of the next file, None at the end. Raises ArchiveBroken for what no snapshot holds."""
+    """Read the next file's name and size, or None at the end. Raises ArchiveBroken for an invalid entry."""
     stated = None
     while True:
         block = _exactly(plain, BLOCK_BYTES)
@@ -114,7 +114,7 @@ def _header(plain: gzip.GzipFile) -> tuple[str, int] | None:
         if _octal(block[148:156]) != sum(block[:148]) + sum(block[156:]) + 8 * ord(" "):
             raise ArchiveBroken("it is no tar")
         kind, size = block[156:157], _number(block[124:136])
-        if kind in {b"x", b"g"} and size <= SMALL_BYTES_MAX:  # sizes beyond 8 GiB, as Go writes them
+        if kind in {b"x", b"g"} and size <= SMALL_BYTES_MAX:  # PAX header: Go writes sizes above 8 GiB here
             found = _SIZE_RECORD.search(b"".join(_content(plain, size)))
             stated = int(found[1]) if found is not None else stated
         elif kind in {b"0", b"\x00"}:
@@ -124,7 +124,7 @@ def _header(plain: gzip.GzipFile) -> tuple[str, int] | None:
 
 
 def _content(plain: gzip.GzipFile, size: int) -> Any:
-    """The bytes of a file; what fills its last block is read over."""
+    """Yield the chunks of a file, then skip the padding of its last block."""
     missing = size
     while missing:
         chunk = plain.read(min(missing, CHUNK_BYTES))

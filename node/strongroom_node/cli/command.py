@@ -8,11 +8,11 @@ from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.http_flags import HTTP_FLAGS
 
 MANY: Final = -1
-"""As `arguments_max`: any number."""
+"""The `arguments_max` of a command that accepts any number of arguments."""
 
 
 class Command(NamedTuple):
-    """One command. `usage` is what stands after its name; `help` is the text under it, indented for display."""
+    """A command. `usage` follows its name in the usage line; `help` is the text below, indented for display."""
 
     usage: str
     help: str
@@ -24,7 +24,7 @@ class Command(NamedTuple):
     has_client: bool = True
     completes: Literal["", "files", "paths"] = ""
     hands_on: bool = False
-    """Whether all that stands behind the first argument is for another program."""
+    """Whether everything after the first argument is passed to another program."""
 
     def all_flags(self) -> tuple[Flag, ...]:
         """List the client's flags, then the command's own.
@@ -36,7 +36,7 @@ class Command(NamedTuple):
         return (*http_flags, *self.flags)
 
     def expected(self) -> str:
-        """The number of arguments, as error messages write it."""
+        """Return the expected number of arguments, formatted for error messages."""
         if self.arguments_max == MANY:
             return f">{self.arguments_min}" if self.needs_data else str(self.arguments_min)
         if self.arguments_min == self.arguments_max:
@@ -45,7 +45,7 @@ class Command(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """A leaf of the command tree: where its Command is found, and one line about it."""
+    """A leaf of the command tree: the location of its Command, and a one-line summary."""
 
     module: str
     attribute: str
@@ -55,7 +55,7 @@ class Entry(NamedTuple):
 
 
 class Group(NamedTuple):
-    """A command that only holds others."""
+    """A command that only groups subcommands."""
 
     summary: str
     help: str

@@ -1,7 +1,7 @@
-"""Shell completion: the candidates for a half-typed line, and the lines that make shells ask for them.
+"""Shell completion: computes the candidates for a partial command line, and installs the shell hooks.
 
-The shell calls the program with the line in COMP_LINE, as bash's `complete -C` does; zsh does so through
-bashcompinit, fish through a function.
+The shell calls the program with the line in COMP_LINE, as bash's `complete -C` does. zsh does so through bashcompinit,
+and fish through a function.
 """
 
 import shlex
@@ -22,9 +22,9 @@ from strongroom_node.client.files import write_whole
 
 
 def print_candidates(words: Sequence[str], environment: Mapping[str, str], streams: Streams) -> int:
-    """Answer a shell: one candidate a line.
+    """Print the completion candidates for the shell, one per line.
 
-    Of `words` the second is what the shell is going to replace: bash takes "j" for a word of its own in "-format=j".
+    `words[1]` is the text that the shell will replace: in "-format=j", bash treats "j" as a separate word.
     """
     line = environment.get("COMP_LINE", "")
     point = environment.get("COMP_POINT", "")
@@ -38,13 +38,13 @@ def print_candidates(words: Sequence[str], environment: Mapping[str, str], strea
 
 
 def _split(line: str) -> tuple[list[str], str]:
-    """The finished words behind the program's name, and the one that is being typed."""
+    """Split a line into the complete words after the program name, and the word being typed."""
     words = line.split()[1:]
     return words, "" if not words or line[-1:].isspace() else words.pop()
 
 
 def candidates(line: str) -> list[str]:
-    """Candidates for the end of the line: subcommands, flags, or the values of a flag."""
+    """Return the subcommands, flags or flag values that can complete the line."""
     words, last = _split(line)
     found = find([word for word in words if not word.startswith("-")])
     if not words or found.node is None:
@@ -55,7 +55,7 @@ def candidates(line: str) -> list[str]:
 
 
 def _paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[str]:
-    """Paths that may stand where the line ends: the server's, or files."""
+    """Return the server paths or file names that can complete the line."""
     words, last = _split(line)
     found = find(words)
     if not isinstance(found.node, Entry) or last.startswith("-"):
@@ -63,7 +63,7 @@ def _paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[
     command, settings = load(found.node), {**environment, **QUICKLY}
     try:
         parsed = parse_flags(command.all_flags(), found.rest, settings)
-    except UsageFailed:  # the flag before is still without its value
+    except UsageFailed:  # the preceding flag still lacks its value
         return []
     if command.completes == "files":
         return complete_file(last)
@@ -96,7 +96,7 @@ _MARK: Final = "# strongroom completion"
 
 
 def install(is_removal: bool, program: str, environment: Mapping[str, str], streams: Streams) -> int:
-    """Put the line into each shell's start file that exists, or take it out."""
+    """Add the completion hook to each existing shell startup file, or remove it."""
     home = Path(environment.get("HOME", ""))
     if not environment.get("HOME"):
         streams.note("Error: HOME is not set")

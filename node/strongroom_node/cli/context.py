@@ -28,19 +28,19 @@ class Context(NamedTuple):
 
     @property
     def format(self) -> str:
-        """The output format; "table" for commands without the flag."""
+        """Return the output format, which is "table" for commands without the flag."""
         return self.flags.text("format").lower() if self.flags.has("format") else "table"
 
     def helper(self) -> TokenHelper:
-        """The store of the user's token."""
+        """Return the user's token helper."""
         return token_helper(self.environment)
 
     def token(self) -> str:
-        """The token of the environment, else of the token helper."""
+        """Return the token from the environment, or else from the token helper."""
         return variable(self.environment, "TOKEN") or self.helper().get()
 
     def client(self, *, has_token: bool = True) -> Client:
-        """A client with this command's settings. Raises CommandFailed."""
+        """Create a client with this command's settings. Raises CommandFailed."""
         try:
             settings = client_settings(self.flags, self.environment)
             token = self.token() if has_token else ""

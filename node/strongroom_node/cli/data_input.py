@@ -1,4 +1,4 @@
-"""Reads `key=value` arguments: from the command line, from files, from standard input."""
+"""Parsing of `key=value` arguments, with values from the command line, files or standard input."""
 
 import re
 from collections.abc import Sequence
@@ -17,17 +17,17 @@ _BASE64: Final = "{reason}. Save text as UTF-8; send other data as base64: base6
 
 
 def parse_data(arguments: Sequence[str], streams: Streams) -> dict[str, Any]:
-    r"""The map that `k=v`, `k=@file`, `k=-`, `k=\@text`, `@file.json` and `-` make; a repeated key makes a list.
+    r"""Parse `k=v`, `k=@file`, `k=-`, `k=\@text`, `@file.json` and `-` into a dict. A repeated key yields a list.
 
-    What a value from a file holds beside what people see there is noted on standard error. Raises UsageFailed, with
-    Vault's wording, which names the argument as it stood but no file's contents.
+    Invisible characters in a value from a file cause a warning on standard error. Raises UsageFailed with Vault's
+    wording, which quotes the argument but never a file's contents.
     """
     data: dict[str, Any] = {}
     reading = [argument for argument in arguments if argument == "-" or argument.partition("=")[2] == "-"]
-    for argument in filter(None, arguments):  # a script's "$MORE" may be empty
+    for argument in filter(None, arguments):  # a script's "$MORE" may expand to an empty string
         try:
             if argument in reading[1:]:
-                raise ValueError("standard input can be read once only")  # noqa: TRY301  -- as all other faults
+                raise ValueError("standard input can be read once only")  # noqa: TRY301  -- reported like the rest
             _add(data, argument, streams)
         except ValueError as error:
             raise UsageFailed(f'{_REFUSED}: invalid key/value pair "{argument}": {error}') from error
@@ -35,7 +35,7 @@ def parse_data(arguments: Sequence[str], streams: Streams) -> dict[str, Any]:
 
 
 def parse_strings(arguments: Sequence[str], streams: Streams) -> dict[str, str]:
-    """As parse_data, for maps whose values must be strings. Raises UsageFailed."""
+    """Parse like `parse_data`, but require every value to be a string. Raises UsageFailed."""
     data = parse_data(arguments, streams)
     for key, value in data.items():
         if not isinstance(value, str):
@@ -75,7 +75,7 @@ def _read(path: str) -> bytes:
 
 
 def _value(key: str, content: bytes, path: str, streams: Streams) -> str:
-    """A value with every byte the file has; `path` is empty for standard input."""
+    """Decode a value byte for byte, and warn about invisible characters. `path` is empty for standard input."""
     try:
         value = decode_value(content, path or STDIN)
     except ValueError as error:
@@ -89,7 +89,7 @@ def _value(key: str, content: bytes, path: str, streams: Streams) -> str:
     if "\x00" in value:
         instead = "save text as UTF-8; send other data as base64."
         streams.note(_KEPT.format(key=key, what="has zero bytes, as no text has", instead=instead))
-    # Of several lines, as PEM and policies have, each ends so, and so does a public key of OpenSSH.
+    # A trailing newline is normal for multiline values, such as PEM and policies, and for OpenSSH public keys.
     if value.endswith("\n") and value.count("\n") == 1 and not _SSH_KEY.match(value):
         instead = f"tr -d '\\r\\n' < {path or 'FILE'} | strongroom ... {key}=-"
         streams.note(_KEPT.format(key=key, what="ends with a newline", instead=instead))
@@ -111,7 +111,7 @@ def _merge(data: dict[str, Any], text: str) -> None:
 
 
 def _json_reason(text: str, error: ValueError) -> str:
-    """The fault in a text: in Go's words if it is no JSON at all, else with the line."""
+    """Describe a JSON error: in Go's wording if the input is not JSON at all, otherwise with line and column."""
     position = getattr(error, "pos", None)
     if position is None:
         return str(error)

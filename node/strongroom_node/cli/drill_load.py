@@ -61,7 +61,7 @@ def summarize(samples: Sequence[Sample], start_time: float, end_time: float) -> 
 
 
 class Load:
-    """Writes a new key with each write, and reads the latest acknowledged one. Uses its clients in turn."""
+    """A load generator that writes new keys and reads the latest acknowledged one. It uses its clients round-robin."""
 
     def __init__(self, clients: Sequence[Client], mount: str) -> None:
         self.reads: list[Sample] = []
@@ -87,7 +87,7 @@ class Load:
                 scheduler.result()
 
     def has_recovered(self, since: float) -> bool:
-        """Check whether both a read and a write have succeeded after a time."""
+        """Check whether both a read and a write have succeeded after `since`."""
         return all(
             any(not sample.failure and sample.end_time > since for sample in samples)
             for samples in (self.reads, self.writes)

@@ -1,4 +1,4 @@
-"""Judges the measurements of a failover drill and formats them. Pure."""
+"""Evaluation and formatting of a failover drill's measurements. No I/O."""
 
 from strongroom_node.cli.drill_load import NO_RESPONSE, Figures, Load, Verification, summarize
 from strongroom_node.client.secret import Body
@@ -45,7 +45,7 @@ def build_report(drill: Body, load: Load, verification: Verification, max_gap_se
 
 
 def format_report(report: Body) -> str:
-    """Format a report for people."""
+    """Format a report as human-readable text."""
     lines = [f"{name:<8}{_format_figures(Figures(**report[name]))}" for name in ("reads", "writes")]
     if report["successor"] not in {"", report["node"]}:
         lines.append(f"leader  {report['successor']} took over from {report['node']}")

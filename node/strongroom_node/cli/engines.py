@@ -1,4 +1,4 @@
-"""The secrets engines that a token may see, for texts that say what was meant."""
+"""The secrets engines visible to a token, used for hints about mistyped paths."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -9,15 +9,18 @@ from strongroom_node.cli.lookup import similar
 from strongroom_node.client.secret import Body
 
 VERSIONED: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys", "config")
-"""The folders of a K/V engine of version 2; keys are below the first two."""
+"""The path prefixes of KV version 2. Secrets are stored under the first two."""
 
 
 CAPABILITIES: Final = "create, read, update, patch, delete, list, scan, sudo, subscribe, recover, deny"
-"""Of a policy's path. A test compares them with the server's."""
+"""The capabilities that a policy can grant on a path. A test compares them with the server's."""
 
 
 def visible_engines(context: Context, doing: str) -> dict[str, Body]:
-    """Mounts by path, with a slash at the end; none if the server refuses. Raises CommandFailed if it is not there."""
+    """Return the visible secrets engines by mount path, with a trailing slash, or none on an error response.
+
+    Raises CommandFailed if the server is unreachable.
+    """
     if context.client().is_dry:
         return {}
     try:
@@ -32,12 +35,12 @@ def visible_engines(context: Context, doing: str) -> dict[str, Body]:
 
 
 def mount_of(path: str, mounts: Mapping[str, Body]) -> str:
-    """The mount that a path lies in; empty for none."""
+    """Return the mount that contains a path, or an empty string if there is none."""
     return max((mount for mount in mounts if f"{path}/".startswith(mount)), key=len, default="")
 
 
 def what_was_meant(path: str, mounts: Mapping[str, Body]) -> str:
-    """Why there is nothing at the path of a key, if no engine is there; empty if one is, or nothing is known."""
+    """Return a hint if no engine is mounted at a path; an empty string if one is, or if the mounts are unknown."""
     if not mounts or mount_of(path, mounts):
         return ""
     first, _, rest = path.partition("/")
@@ -51,13 +54,13 @@ def what_was_meant(path: str, mounts: Mapping[str, Body]) -> str:
 
 
 def misplaced_paths(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
-    """Advice about a policy's paths that lack the folder, such as `data/`, of a K/V engine of version 2."""
+    """Yield a warning for each policy path under a KV version 2 mount that lacks a prefix such as `data/`."""
     from strongroom_node.hcl import HCLError, blocks, parse
 
     try:
         paths = [block.labels[0] for block in blocks(parse(rules), "path") if block.labels]
     except HCLError:
-        return  # the server says what is wrong
+        return  # the server reports the syntax error
     for path in paths:
         mount = mount_of(path, mounts)
         options = mounts[mount].get("options") if mount else None
@@ -70,7 +73,7 @@ def misplaced_paths(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
 
 
 def _names_a_part(key: str) -> bool:
-    """Whether a policy's path below the mount can match anything in such an engine."""
+    """Return whether a policy path, relative to a KV version 2 mount, can match anything."""
     first, slash, _ = key.partition("/")
     if not slash and first.endswith("*"):
         return any(part.startswith(first[:-1]) for part in VERSIONED)

@@ -1,4 +1,4 @@
-"""Errors that end a command, and the exit codes of all commands."""
+"""Errors that abort a command, and the exit codes of all commands."""
 
 from typing import Final
 
@@ -8,7 +8,7 @@ SERVER_ERROR: Final = 2
 
 
 class CommandFailed(Exception):
-    """Ends the command: the text goes to standard error, the code is the exit code."""
+    """An error that aborts the command. The message goes to standard error, and `code` is the exit code."""
 
     def __init__(self, text: str, code: int = SERVER_ERROR) -> None:
         super().__init__(text)
@@ -16,17 +16,17 @@ class CommandFailed(Exception):
 
     @property
     def status(self) -> int:
-        """The status that the server refused the request with; 0 where it did not."""
+        """Return the HTTP status of the error response that caused the failure, or 0 if there was none."""
         return int(getattr(self.__cause__, "status", 0))
 
     @property
     def found_nothing(self) -> bool:
-        """True after a 404 without a reason: there is nothing at the path."""
+        """Return whether the cause is a 404 without an error message, which means that nothing exists at the path."""
         return self.status == 404 and not any(getattr(self.__cause__, "errors", ()))
 
 
 class UsageFailed(CommandFailed):
-    """The command was called wrongly: exit code 1."""
+    """The command was invoked incorrectly; the exit code is 1."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text, USAGE_ERROR)

@@ -1,4 +1,4 @@
-"""Flags: how a command declares them, and their parsing, as Go's flag package does it and also after arguments."""
+"""Flag declarations and parsing. Parsing follows Go's flag package, but also accepts flags after arguments."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
@@ -13,10 +13,10 @@ COMMAND_OPTIONS: Final = "Command Options"
 
 
 class Flag(NamedTuple):
-    """One flag. `variable` is the name, less `VAULT_`, of the environment variable that gives a default.
+    """A flag. `variable` names the environment variable that provides its default, without the `VAULT_` prefix.
 
-    `placeholder` marks a flag of Vault that has no effect here, and `help` says why. A value for an "ignored" flag
-    causes a warning; a value for an "unsupported" flag stops the command, because the result would be wrong.
+    `placeholder` marks a Vault flag that has no effect here, and `help` explains why. A value for an "ignored" flag
+    causes a warning; a value for an "unsupported" flag aborts the command, because the result would be wrong.
     """
 
     name: str
@@ -50,22 +50,22 @@ OUTPUT: Final = (FIELD, FORMAT)
 
 
 class Flags:
-    """The values of a command's flags. Asking for a flag that was not declared is an error of the program."""
+    """The values of a command's flags. Reading an undeclared flag is a programming error."""
 
     def __init__(self, values: Mapping[str, Any], given: frozenset[str]) -> None:
         self._values = values
         self._given = given
 
     def __repr__(self) -> str:
-        """Without the values, some of which are secrets."""
+        """Omit the values, some of which are secret."""
         return f"<flags {sorted(self._given)}>"
 
     def given(self, name: str) -> bool:
-        """Whether the flag stood on the command line."""
+        """Return whether the flag appeared on the command line."""
         return name in self._given
 
     def has(self, name: str) -> bool:
-        """Whether the command declares the flag."""
+        """Return whether the command declares the flag."""
         return name in self._values
 
     def is_set(self, name: str) -> bool:
@@ -73,28 +73,28 @@ class Flags:
         return name in self._given and bool(self._values[name])
 
     def text(self, name: str) -> str:
-        """A string flag's value."""
+        """Return the value of a string flag."""
         return str(self._values[name])
 
     def on(self, name: str) -> bool:
-        """A boolean flag's value."""
+        """Return the value of a boolean flag."""
         return bool(self._values[name])
 
     def number(self, name: str) -> int:
-        """An integer flag's value; a duration's, in nanoseconds."""
+        """Return the value of an integer flag, or of a duration flag in nanoseconds."""
         return int(self._values[name])
 
     def many(self, name: str) -> list[str]:
-        """Every value of a flag that may be repeated."""
+        """Return all values of a repeatable flag."""
         return list(self._values[name])
 
     def pairs(self, name: str) -> dict[str, str]:
-        """The key=value pairs of a flag that may be repeated."""
+        """Return the key=value pairs of a repeatable flag."""
         return dict(self._values[name])
 
 
 class Parsed(NamedTuple):
-    """Flags, positional arguments, and what looks like a flag but is taken as an argument."""
+    """Flags, positional arguments, and the words that look like flags but were treated as arguments."""
 
     flags: Flags
     arguments: list[str]
@@ -104,11 +104,11 @@ class Parsed(NamedTuple):
 def parse_flags(
     declared: Sequence[Flag], words: Sequence[str], environment: Mapping[str, str], *, hands_on: bool = False
 ) -> Parsed:
-    """Sort words into flags and arguments. Raises UsageFailed with Go's wording.
+    """Split words into flags and arguments. Raises UsageFailed with Go's wording.
 
-    A known flag counts wherever it stands, up to `--`. An unknown one is an error before the first argument; after it
-    it is an argument, as Vault has it, so that data such as `-x=1` is not lost. With `hands_on` all that stands behind
-    the first argument is one.
+    A known flag is recognized anywhere before `--`. An unknown flag is an error before the first argument. After it, it
+    is an argument, as in Vault, so that data such as `-x=1` is not lost. With `hands_on`, every word after the first
+    argument is an argument too.
     """
     known = {name: flag for flag in declared for name in (flag.name, *flag.aliases)}
     values = {flag.name: _default(flag, environment) for flag in declared}

@@ -1,6 +1,6 @@
-"""Lays out HCL 1 and its JSON form: two spaces a level, equal signs under each other, comments kept.
+"""A formatter for HCL 1 and its JSON form: two-space indentation, aligned equals signs, comments preserved.
 
-The server's own reader says what the text is, so whatever a server takes can be laid out, and nothing else.
+It uses the server's parser, so it accepts the same syntax as the server.
 """
 
 import re
@@ -16,11 +16,11 @@ _BETWEEN: Final = re.compile(r"(?P<newline>\n)|(?P<comment>#[^\n]*|//[^\n]*|/\*.
 
 
 class FormatFailed(Exception):
-    """The source is not HCL; the text names the line."""
+    """The source cannot be formatted. For a syntax error, the message names the line."""
 
 
 def format_hcl(source: str) -> str:
-    """The same source, laid out evenly, ending in a newline. Raises FormatFailed."""
+    """Return the formatted source with a trailing newline. Raises FormatFailed."""
     try:
         tree = parse(source)
         if tree.is_json:
@@ -36,7 +36,7 @@ def format_hcl(source: str) -> str:
 
 
 def _json_lines(value: Value, indent: str = "") -> list[str]:
-    """JSON with an item on each line; a name that is there twice stays so."""
+    """Format JSON with one item per line, preserving duplicate names."""
     if isinstance(value, Literal):
         return [write_json(value.value) if isinstance(value.value, str) else value.text]
     inner = indent + "  "
@@ -61,7 +61,7 @@ class _Token(NamedTuple):
 
 
 def _tokens(text: str) -> Iterator[_Token]:
-    """The reader's tokens as they were written, and what stands between them: comments and line ends."""
+    """Yield the lexer's tokens verbatim, along with the comments and newlines between them."""
     lexer = Lexer(text, Limits())
     text, at = lexer.source.text, 0
     while True:
@@ -76,7 +76,7 @@ def _tokens(text: str) -> Iterator[_Token]:
 
 
 class _Attribute(NamedTuple):
-    """A one-line `key = value`, held back until its neighbours' keys are known."""
+    """A one-line `key = value`, buffered until the width of its neighbors' keys is known."""
 
     key: str
     value: str
@@ -84,7 +84,7 @@ class _Attribute(NamedTuple):
 
 
 class _Lines:
-    """The lines of one body, and the attributes that wait for their neighbours."""
+    """The output lines of one body, and the attributes that await alignment."""
 
     def __init__(self, indent: str) -> None:
         self._indent = indent
@@ -94,14 +94,14 @@ class _Lines:
         self._follows_comment = False
 
     def attribute(self, item: _Attribute) -> None:
-        """A one-line attribute."""
+        """Add a one-line attribute."""
         if self._needs_gap:
             self.gap()
         self._follows_comment = False
         self._pending.append(item)
 
     def comment(self, text: str) -> None:
-        """A comment on lines of its own."""
+        """Add a comment on its own lines."""
         self._flush()
         if self._needs_gap:
             self.gap()
@@ -110,7 +110,7 @@ class _Lines:
         self._follows_comment = True
 
     def block(self, lines: list[str]) -> None:
-        """Something of several lines: it stands apart, but not from a comment above it."""
+        """Add a multiline item, set off by blank lines except from a comment directly above it."""
         self._flush()
         if not self._follows_comment:
             self.gap()
@@ -119,14 +119,14 @@ class _Lines:
         self._needs_gap = True
 
     def gap(self) -> None:
-        """An empty line, if there is none yet."""
+        """Add a blank line, unless there already is one."""
         self._flush()
         if self._lines and self._lines[-1]:
             self._lines.append("")
         self._needs_gap = self._follows_comment = False
 
     def finished(self) -> list[str]:
-        """Every line, without empty ones at the end."""
+        """Return all lines, without trailing blank ones."""
         self._flush()
         while self._lines and not self._lines[-1]:
             self._lines.pop()
@@ -139,16 +139,16 @@ class _Lines:
 
 
 class _Printer:
-    """Reads the tokens of a text that is known to be HCL from left to right, and writes lines."""
+    """A printer that turns the tokens of valid HCL into formatted lines, from left to right."""
 
     def __init__(self, tokens: list[_Token]) -> None:
         self._tokens = [*tokens, _Token("end", "")]
         self._position = 0
         self._displaced: list[str] = []
-        """Comments from places where none can stay; they go above their item."""
+        """Comments that cannot stay in their position; they move above their item."""
 
     def body(self, depth: int) -> list[str]:
-        """Items up to a closing brace or the end."""
+        """Format the items up to a closing brace or the end of the input."""
         lines = _Lines("  " * depth)
         while (token := self._peek()).text not in {"}", ""}:
             newlines = self._skip_newlines()
@@ -187,7 +187,7 @@ class _Printer:
         return [f"{'  ' * depth}{key} = {value[0]}", *value[1:-1], value[-1] + comment]
 
     def _block(self, depth: int) -> list[str]:
-        """The lines from behind an opening brace to the closing one; the first has no indent."""
+        """Format a block whose opening brace has been consumed. The first line is not indented."""
         inner = self.body(depth + 1)
         self._position += 1
         return ["{", *inner, "  " * depth + "}"] if inner else ["{}"]
@@ -198,7 +198,7 @@ class _Printer:
         return self._block(depth) if text == "{" else text.split("\n")
 
     def _list(self, depth: int) -> list[str]:
-        """One line if it was one, or an item on each line."""
+        """Format a list on one line if it was written on one, otherwise with one item per line."""
         items: list[list[str]] = []
         is_long = False
         while True:
@@ -213,7 +213,7 @@ class _Printer:
             elif token.text != ",":
                 value = self._value(token.text, depth + 1)
                 is_long |= len(value) > 1
-                # A heredoc ends with a line that has nothing but its mark.
+                # A heredoc's last line may contain only its marker.
                 is_heredoc = token.text.startswith("<<")
                 items.append([*value, f"{'  ' * (depth + 1)},"] if is_heredoc else [*value[:-1], value[-1] + ","])
         if not is_long:
@@ -226,7 +226,7 @@ class _Printer:
         return self._tokens[self._position]
 
     def _next(self) -> str:
-        """The next token that means something; comments on the way go above the item."""
+        """Return the next significant token. Skipped comments move above the item."""
         while True:
             token = self._peek()
             self._position += 1
@@ -242,7 +242,7 @@ class _Printer:
         return self._position - start
 
     def _skip_comma(self) -> None:
-        """Between items a comma is allowed and means nothing; it may stand behind comments and on another line."""
+        """Skip the optional comma between items, which may follow comments or be on another line."""
         start, displaced = self._position, len(self._displaced)
         if self._next_is_comma():
             return

@@ -1,4 +1,4 @@
-"""Writes help from the declarations."""
+"""Help texts, generated from the command declarations."""
 
 from collections.abc import Mapping, Sequence
 
@@ -11,7 +11,7 @@ _PLACEHOLDER_PREFIXES = {"": "", "ignored": "Has no effect. ", "unsupported": "N
 
 
 def overview(program: str) -> str:
-    """The help of the program itself."""
+    """Return the top-level help."""
     common = {name: node for name, node in COMMANDS.items() if isinstance(node, Entry) and node.is_common}
     other = {name: node for name, node in COMMANDS.items() if name not in common}
     return "\n".join(
@@ -26,7 +26,7 @@ def overview(program: str) -> str:
 
 
 def group_help(program: str, name: str, group: Group) -> str:
-    """The help of a command that holds others."""
+    """Return the help of a command group."""
     return "\n".join(
         (
             f"Usage: {program} {name} <subcommand> [options] [args]\n",
@@ -38,7 +38,7 @@ def group_help(program: str, name: str, group: Group) -> str:
 
 
 def command_help(program: str, name: str, command: Command, flags: Sequence[Flag]) -> str:
-    """The help of one command, with every flag by section."""
+    """Return the help of a command, with its flags grouped by section."""
     lines = [f"Usage: {program} {name} {command.usage}".rstrip(), ""]
     lines += [f"  {line}" if line else "" for line in command.help.replace("vault ", f"{program} ").split("\n")]
     sections: dict[str, list[Flag]] = {}

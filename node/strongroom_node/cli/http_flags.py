@@ -1,4 +1,4 @@
-"""The flags of every command that talks to the server, and the settings they make."""
+"""The flags shared by all commands that call the server, and their conversion to client settings."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -49,7 +49,7 @@ _TEXTS: Final = {
 
 
 def client_settings(flags: Flags, environment: Mapping[str, str]) -> Settings:
-    """The environment's settings with the flags' on top. Raises SettingsInvalid."""
+    """Return the settings from the environment, overridden by the flags. Raises SettingsInvalid."""
     settings = settings_from_environment(environment)
     texts = {field: flags.text(name) for name, field in _TEXTS.items() if flags.given(name)}
     settings = settings._replace(**texts)  # type: ignore[arg-type]  # every one of these fields is a text

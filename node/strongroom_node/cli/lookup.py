@@ -1,4 +1,4 @@
-"""Finds a command in the tree, new name or old."""
+"""Lookup of commands in the command tree, by current or legacy name."""
 
 from collections.abc import Mapping, Sequence
 from importlib import import_module
@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from strongroom_node.cli.command import Command, Entry, Group
 from strongroom_node.cli.tree import COMMANDS, Node
 
-# Spellings from before version 0.9.2, still found in old guides.
+# Command names from before Vault 0.9.2, which old guides still use.
 LEGACY: Final = {
     "audit-disable": "audit disable",
     "audit-enable": "audit enable",
@@ -41,7 +41,7 @@ LEGACY: Final = {
 
 
 class Found(NamedTuple):
-    """The node of the tree that the words name, its full name, the words left, and the old name if one was used."""
+    """A lookup result: the tree node, its full name, the remaining words, and the legacy name if one was used."""
 
     node: Node | None
     name: str
@@ -71,7 +71,7 @@ def find(words: Sequence[str]) -> Found:
 
 
 def _is_old_login(words: Sequence[str]) -> bool:
-    """Whether this is `vault auth TOKEN`: one argument that is no subcommand and no flag for help."""
+    """Return whether the words are the legacy `vault auth TOKEN`: one argument that is not a subcommand or flag."""
     group = COMMANDS["auth"]
     return (
         words[0] == "auth"
@@ -92,14 +92,14 @@ def load(entry: Entry) -> Command:
 
 
 def meant(word: str, nodes: Mapping[str, Node]) -> list[str]:
-    """At most three commands that a wrong word may have stood for: `get` for `kv get`."""
+    """Suggest up to three commands for an unknown word, such as `kv get` for `get`."""
     shown = {name: node for name, node in nodes.items() if not (isinstance(node, Entry) and node.is_hidden)}
     inside = [f"{name} {word}" for name, node in shown.items() if isinstance(node, Group) and word in node.children]
     return inside[:3] or similar(word, shown)
 
 
 def similar(word: str, names: Mapping[str, object] | Sequence[str]) -> list[str]:
-    """At most three names a mistyped word may have meant."""
+    """Return up to three names that are similar to a mistyped word."""
     import difflib
 
     return difflib.get_close_matches(word, list(names), n=3, cutoff=0.6)

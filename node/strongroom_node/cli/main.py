@@ -1,4 +1,4 @@
-"""The program: finds the command, parses its flags, runs it, turns errors into messages and exit codes."""
+"""The CLI entry point: finds the command, parses its flags, runs it, and maps errors to messages and exit codes."""
 
 import os
 import sys
@@ -36,21 +36,21 @@ def main() -> int:
         if str(error):
             streams.note(str(error))
         code = USAGE_ERROR
-    except BrokenPipeError:  # of what the server says when it starts
+    except BrokenPipeError:  # while the server prints its startup banner
         code = USAGE_ERROR
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()
-        except OSError:  # it would be tried again at exit, and change the exit code
+        except OSError:  # the flush would be retried at exit and change the exit code
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
     return code
 
 
 def _standard_streams() -> Streams:
-    """The process's streams. One that is closed, as after `<&-` and in some daemons, is empty."""
+    """Return the process's streams. A closed one, as after `<&-` and in some daemons, is replaced by /dev/null."""
     for missing, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, missing) is None:
-            setattr(sys, missing, open(os.devnull, mode))  # noqa: PTH123, SIM115  -- open until the end
+            setattr(sys, missing, open(os.devnull, mode))  # noqa: PTH123, SIM115  -- stays open until exit
     for stream in (sys.stdout, sys.stderr):
         if hasattr(stream, "reconfigure"):
             stream.reconfigure(encoding="utf-8", errors="surrogateescape")
@@ -74,7 +74,7 @@ def run(words: Sequence[str], environment: Mapping[str, str], streams: Streams, 
 
 
 class Setting:
-    """Program name, environment and streams: what a run has before its command is known."""
+    """The program name, environment and streams, which are available before the command is known."""
 
     __slots__ = ("environment", "program", "streams")
 
@@ -85,7 +85,7 @@ class Setting:
 
 
 def _run_bare(words: Sequence[str], environment: Mapping[str, str], streams: Streams, program: str) -> int:
-    """Flags with no command."""
+    """Handle flags that are not preceded by a command."""
     from strongroom_node.cli.help import overview
 
     first = words[0]
@@ -171,7 +171,7 @@ def _run_command(found: Found, command: Command, setting: Setting) -> int:
 
 
 def _tell_what_is_missing(name: str, command: Command, context: Context) -> None:
-    """After a refusal: a token, or a policy that allows what was asked."""
+    """After a 403, suggest logging in or show how to find the required policy."""
     program, note = context.program, context.streams.note
     if not context.token():
         note(f'\nNo token was sent. To have one: "{program} login"')
@@ -182,7 +182,7 @@ def _tell_what_is_missing(name: str, command: Command, context: Context) -> None
 
 
 def _way_out(reason: str, program: str, words: Sequence[str]) -> str:
-    """The next step after a refusal that names its cause; empty if there is none to name."""
+    """Suggest the next step for a recognized error message, or return an empty string."""
     if "Vault is sealed" in reason:
         return f'\nTo open it: "{program} operator unseal". Why it does not open by itself: "{program} status"'
     if any(told in reason for told in NOBODY_LEADS):

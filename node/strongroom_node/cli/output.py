@@ -1,4 +1,4 @@
-"""Prints values and secrets in the format the user asked for."""
+"""Output of values and secrets in the requested format."""
 
 from collections.abc import Callable
 from typing import Any
@@ -18,19 +18,19 @@ PRETTY_REFUSED = "Could not parse output: cannot use the pretty formatter for th
 
 
 def json_text(value: Any) -> str:
-    """Indented JSON, as Go's encoder writes it."""
+    """Format a value as indented JSON, like Go's encoder."""
     return escape_markup(write_json(value, "  ")).encode("utf-8", "replace").decode()
 
 
 def yaml_text(value: Any) -> str:
-    """YAML with sorted keys, without a newline at the end."""
+    """Format a value as YAML with sorted keys and no trailing newline."""
     from strongroom_node.cli.yaml_text import dump
 
     return dump(value).rstrip("\n")
 
 
 def render(value: Any, style: str) -> str:
-    """A value as json or yaml. Raises UsageFailed for "pretty", which only suits a few commands."""
+    """Format a value as JSON or YAML. Raises UsageFailed for "pretty", which only a few commands support."""
     if style == "yaml":
         return yaml_text(value)
     if style == "pretty":
@@ -45,7 +45,10 @@ def print_value(context: Context, value: Any) -> int:
 
 
 def print_once(context: Context, show: Callable[[Context], int]) -> int:
-    """Print what nobody can ask for again, such as keys: what a full disk does not take, a terminal shows."""
+    """Print output that cannot be retrieved again, such as keys.
+
+    If standard output fails, as on a full disk, the output is repeated on standard error, provided that is a terminal.
+    """
     streams = context.streams
     try:
         code = show(context)
@@ -59,7 +62,7 @@ def print_once(context: Context, show: Callable[[Context], int]) -> int:
 
 
 def print_warnings(context: Context, warnings: list[str] | None) -> None:
-    """Print the server's warnings to standard error, unless the whole answer is printed, which has them."""
+    """Print the server's warnings to standard error. Callers skip this when they print the full response."""
     if not warnings:
         return
     context.streams.note("WARNING! The following warnings were returned from Vault:\n")
@@ -75,7 +78,7 @@ def print_reply_warnings(context: Context, reply: Reply) -> None:
 
 
 def print_secret(context: Context, secret: Secret | None) -> int:
-    """Print one field, or the whole secret in the asked format."""
+    """Print the requested field, or the entire secret in the requested format."""
     if secret is None:
         return OK
     if context.flags.has("field") and context.flags.text("field"):
@@ -91,12 +94,12 @@ def print_secret(context: Context, secret: Secret | None) -> int:
 
 
 def print_map_field(context: Context, data: Body) -> int:
-    """Print the asked field of a bare map."""
+    """Print the requested field of a plain dict."""
     return print_field(context, data.get(context.flags.text("field")))
 
 
 def print_field(context: Context, value: Any) -> int:
-    """Print a field's value alone. Raises UsageFailed when there is no such field."""
+    """Print only a field's value. Raises UsageFailed if the field does not exist."""
     if value is None:
         raise UsageFailed(f'Field "{context.flags.text("field")}" not present in secret')
     is_bare = context.format in {"table", "raw"}
@@ -105,7 +108,7 @@ def print_field(context: Context, value: Any) -> int:
 
 
 def print_map(context: Context, data: Body, *, names: dict[str, str] | None = None) -> int:
-    """Print a map as a table of sorted keys, or in the asked format. `names` gives titles and the order of keys."""
+    """Print a dict as a table sorted by key, or in the requested format. `names` sets the row titles and order."""
     if context.format != "table":
         return print_value(context, data)
     if names is not None:
@@ -117,13 +120,13 @@ def print_map(context: Context, data: Body, *, names: dict[str, str] | None = No
 
 
 def nothing_found(context: Context, path: str) -> int:
-    """Report that there is nothing at a path: exit code 2."""
+    """Report that no value exists at a path, and return exit code 2."""
     context.streams.note(f"No value found at {path}")
     return SERVER_ERROR
 
 
 def secret_rows(secret: Secret) -> list[Row]:
-    """The rows of a secret's table: lease, token, wrapping, then sorted data."""
+    """Return the table rows of a secret: lease, token, wrapping, then the data sorted by key."""
     rows: list[Row] = []
     if secret.lease_duration > 0:
         length = human_seconds(secret.lease_duration)
@@ -144,7 +147,7 @@ def secret_rows(secret: Secret) -> list[Row]:
 
 
 def auth_rows(auth: Body) -> list[Row]:
-    """The rows that show a token; a lease of zero never ends."""
+    """Return the table rows of a token. A duration of zero means that it never expires."""
     requirement = auth.get("mfa_requirement")
     if isinstance(requirement, dict):
         return _mfa_rows(requirement)
@@ -192,7 +195,7 @@ def _wrap_rows(wrap_info: Body) -> list[Row]:
 
 
 def _go_time(text: str) -> str:
-    """RFC 3339 in UTC as Go prints a time: "2026-11-23 19:34:08.99 +0000 UTC"."""
+    """Format an RFC 3339 UTC timestamp as Go prints a time: "2026-11-23 19:34:08.99 +0000 UTC"."""
     if not text.endswith("Z"):
         return text
     day, _, clock = text[:-1].partition("T")
@@ -221,7 +224,7 @@ _WRAP_FIELDS = {
 
 
 def secret_field(secret: Secret, name: str) -> Any:
-    """The value `-field` means, None for none."""
+    """Return the value that `-field` selects, or None if there is none."""
     data = secret.data or {}
     if secret.auth is not None and name in _AUTH_FIELDS:
         return secret.auth.get(_AUTH_FIELDS[name])

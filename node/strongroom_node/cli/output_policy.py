@@ -13,7 +13,7 @@ CAPABILITIES: Final = {
     "PUT": ["create", "update"],
     "POST": ["create", "update"],
 }
-# Paths Vault protects with sudo. `{}` is one segment, `{*}` the rest.
+# Paths that require the sudo capability. `{}` matches one segment, `{*}` the rest of the path.
 SUDO: Final = (
     "auth/token/accessors",
     "auth/token/revoke-orphan",
@@ -59,7 +59,7 @@ SUDO: Final = (
 
 
 def policy_for(request: Request) -> str:
-    """One stanza of HCL that allows the request."""
+    """Return an HCL policy stanza that allows the request."""
     method = "LIST" if request.method == "GET" and "list=true" in request.url.partition("?")[2] else request.method
     capabilities = list(CAPABILITIES.get(method, ["read"]))
     if is_sudo_path(request.path):
@@ -70,7 +70,7 @@ def policy_for(request: Request) -> str:
 
 
 def is_sudo_path(path: str) -> bool:
-    """True if the path needs the sudo capability."""
+    """Return whether the path requires the sudo capability."""
     return any(re.fullmatch(_pattern(template), path) for template in SUDO)
 
 

@@ -1,4 +1,4 @@
-"""Completes half-typed paths: those of the server, as it lists them, and those of files."""
+"""Completion of partial server paths and file names."""
 
 import os
 import re
@@ -11,14 +11,14 @@ from strongroom_node.cli.failures import CommandFailed
 from strongroom_node.client.errors import ClientError
 
 QUICKLY: Final = {"BAO_CLIENT_TIMEOUT": "2s", "BAO_MAX_RETRIES": "0", "BAO_WRAP_TTL": "0"}
-"""Somebody waits at the prompt."""
+"""Client settings for completion, which must be fast because the user is waiting at the prompt."""
 
 STEPS_MAX: Final = 4
 _PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
 
 
 def complete_path(context: Context, begun: str, *, is_key: bool) -> list[str]:
-    """Paths of the server that begin so; `is_key` for commands that take keys of K/V engines of any version."""
+    """Return the server paths that start with `begun`. Set `is_key` for commands that take KV keys of any version."""
 
     def inside(folder: str) -> set[str]:
         try:
@@ -30,13 +30,13 @@ def complete_path(context: Context, begun: str, *, is_key: bool) -> list[str]:
 
 
 def complete_file(begun: str) -> list[str]:
-    """Files and folders whose names begin so; hidden ones once a dot is typed."""
+    """Return the files and directories that start with `begun`; hidden ones only after a dot is typed."""
     shows_hidden = begun.rpartition("/")[2].startswith(".")
     return _complete(begun, lambda folder: {name for name in _files(folder) if shows_hidden or name[0] != "."})
 
 
 def _complete(begun: str, inside: Callable[[str], set[str]]) -> list[str]:
-    """The names that `begun` may become. A lone folder is entered, since shells put a space behind what is complete."""
+    """Complete a prefix. Descend into a directory that is the only match, because shells append a space to one."""
     found = [begun]
     for _ in range(STEPS_MAX):
         folder, slash, last = found[0].rpartition("/")
@@ -58,7 +58,7 @@ def _files(folder: str) -> set[str]:
 
 
 def _inside(context: Context, folder: str, *, is_key: bool) -> set[str]:
-    """The names in a folder; those of folders end in a slash."""
+    """List the names under a path prefix. Those with children end in a slash."""
     mount = context.flags.text("mount").strip("/") if context.flags.has("mount") else ""
     if not folder and not mount:
         return _mounts(context, is_key=is_key)
@@ -87,10 +87,10 @@ def _listed(context: Context, folder: str) -> set[str]:
 
 
 def _declared(context: Context, folder: str) -> set[str]:
-    """The names in a folder by the engine's help: `sys/` has `mounts` and `policies/`."""
+    """List the names under a prefix according to the engine's help: `sys/` has `mounts` and `policies/`."""
     text = str(context.call("", "GET", folder, query={"help": "1"}, not_found_ok=True).json().get("help") or "")
     typed = folder.rstrip("/").split("/")
-    depth = 2 if typed[0] == "auth" else 1  # of the mount; one with a longer name is completed by its keys alone
+    depth = 2 if typed[0] == "auth" else 1  # assumed mount depth; deeper mounts are completed only from their keys
     return set(_next_words([pattern.split("/") for pattern in _PATTERN.findall(text)], typed[depth:]))
 
 

@@ -1,4 +1,4 @@
-"""Prints JSON values as Go's `%v` does, and durations for people."""
+"""Formatting of JSON values like Go's `%v`, and of human-readable durations."""
 
 import re
 from typing import Any
@@ -11,7 +11,7 @@ _WHOLE = re.compile(r"-?[0-9]{1,18}")
 
 
 def plain(value: Any) -> str:
-    """A value in a table cell: `map[a:1 b:[x y]]`, `<nil>`, `true`."""
+    """Format a value for a table cell: `map[a:1 b:[x y]]`, `<nil>`, `true`."""
     match value:
         case None:
             return "<nil>"
@@ -26,31 +26,31 @@ def plain(value: Any) -> str:
 
 
 def quoted_list(values: Any) -> str:
-    """A list of strings as `["default" "dev"]`."""
+    """Format a list of strings as `["default" "dev"]`."""
     if not isinstance(values, list):
         return "[]"
     return "[" + " ".join(quoted(str(value)) for value in values) + "]"
 
 
 def quoted(text: str) -> str:
-    """A text in double quotes with Go's escapes for the quote and the backslash."""
+    """Put a string in double quotes, escaping quotes and backslashes like Go."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
 def is_duration_name(name: str) -> bool:
-    """Whether a key holds a length of time in seconds."""
+    """Return whether a key's name indicates a duration in seconds."""
     return name in _DURATION_NAMES or name.endswith(_DURATION_ENDS)
 
 
 def human_seconds(value: Any) -> str:
-    """Seconds as "768h", "1h", "0s"; anything that is not a whole number as it is."""
+    """Format seconds as "768h", "1h" or "0s". A value that is not an integer is formatted by `plain`."""
     if isinstance(value, bool) or not isinstance(value, int):
         return plain(value)
     return humanize(value * SECOND)
 
 
 def wrap(text: str, indent: int, width: int = 78) -> str:
-    """Words in lines of at most `width` characters, each line indented. Newlines in the text stay."""
+    """Wrap text into indented lines of at most `width` characters, preserving its newlines."""
     lines: list[str] = []
     for paragraph in text.split("\n"):
         line = ""

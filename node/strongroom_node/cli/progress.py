@@ -1,4 +1,4 @@
-"""Shows the progress of long work at a terminal; writes nothing for scripts."""
+"""Progress display for long operations. Nothing is written unless standard error is a terminal."""
 
 import time
 from collections.abc import Callable
@@ -10,7 +10,7 @@ _BAR_WIDTH: Final = 30
 
 
 class Progress:
-    """One line on standard error that is written over; it goes when the work is done."""
+    """A progress line on standard error that is updated in place and cleared on completion."""
 
     def __init__(self, stderr: TextIO, clock: Callable[[], float] = time.monotonic) -> None:
         self._stderr = stderr
@@ -19,7 +19,7 @@ class Progress:
         self._told = float("-inf")
 
     def show(self, doing: str, done: int, whole: int = 0) -> None:
-        """So many bytes are done, of `whole` if that is known."""
+        """Show the number of bytes done, and the total `whole` if it is known."""
         of = f" of {readable(whole)}" if whole else ""
         self._update(f"{doing}: {readable(done)}{of}")
 
@@ -35,11 +35,11 @@ class Progress:
             self._write(text)
 
     def __enter__(self) -> Self:
-        """Begin."""
+        """Return the progress line."""
         return self
 
     def __exit__(self, *_error: object) -> None:
-        """Leave an empty line behind."""
+        """Clear the progress line."""
         if self._is_shown and self._told > float("-inf"):
             self._write("")
             self._stderr.write("\r")
@@ -51,7 +51,7 @@ class Progress:
 
 
 class Counted:
-    """A file that reports how much of it was read."""
+    """A file wrapper that reports how many bytes have been read."""
 
     def __init__(self, file: BinaryIO, read: Callable[[int], object]) -> None:
         self._file = file
@@ -60,14 +60,14 @@ class Counted:
         self.seek = file.seek
 
     def read(self, size: int = -1) -> bytes:
-        """The next bytes."""
+        """Read bytes and report the new file position."""
         data = self._file.read(size)
         self._read(self._file.tell())
         return data
 
 
 def readable(count: int) -> str:
-    """A number of bytes for people: `12.3 MB`, by powers of 1,000."""
+    """Format a byte count in decimal units, such as `12.3 MB`."""
     size = float(count)
     for unit in ("B", "kB", "MB", "GB"):
         if size < 1000:

@@ -1,4 +1,4 @@
-"""The three standard streams, and questions whose answers are not shown."""
+"""The three standard streams, and prompts for hidden input."""
 
 import contextlib
 import os
@@ -14,11 +14,11 @@ STDIN = "standard input"
 
 
 class NotTerminal(CommandFailed):
-    """A secret would have to be asked for, but nobody sits at the terminal."""
+    """A secret must be prompted for, but standard input is not a terminal."""
 
 
 class OutputFailed(Exception):
-    """Standard output took no more: a disk is full, or the reader of a pipe went away, of which nobody needs a word."""
+    """Writing to standard output failed, for example on a full disk. A broken pipe has an empty message."""
 
     def __init__(self, error: OSError) -> None:
         is_silent = isinstance(error, BrokenPipeError)
@@ -33,25 +33,25 @@ class Streams(NamedTuple):
     stderr: TextIO
 
     def line(self, text: str = "") -> None:
-        """Print a line to standard output. Raises OutputFailed, as do all that print there."""
+        """Print a line to standard output. Raises OutputFailed, like every method that writes there."""
         self.write(text + "\n")
 
     def write(self, text: str) -> None:
-        """Print a text as it is."""
+        """Write a string to standard output unchanged."""
         try:
             self.stdout.write(text)
         except OSError as error:
             raise OutputFailed(error) from error
 
     def flush(self) -> None:
-        """Have everything that was printed arrive."""
+        """Flush standard output."""
         try:
             self.stdout.flush()
         except OSError as error:
             raise OutputFailed(error) from error
 
     def table(self, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-        """Print a table; where a terminal is too narrow for it, in another form."""
+        """Print a table, adapting its layout if the terminal is too narrow."""
         width = 0
         if self.stdout.isatty():
             with contextlib.suppress(OSError):
@@ -59,33 +59,33 @@ class Streams(NamedTuple):
         self.line(fitted(header, rows, width) if width else table(header, rows))
 
     def raw(self, text: str) -> None:
-        """Print a bare value: no newline, unless a person reads it."""
+        """Print a bare value, followed by a newline only on a terminal."""
         self.write(text)
         if self.stdout.isatty():
             self.write("\n")
 
     def note(self, text: str = "") -> None:
-        """Print a line to standard error. Where that cannot take it, the command goes on without."""
+        """Print a line to standard error, ignoring write errors."""
         with contextlib.suppress(OSError):
             self.stderr.write(text + "\n")
 
     def read_bytes(self) -> bytes:
-        """Standard input to its end, at most INPUT_BYTES_MAX bytes. Raises UsageFailed."""
+        """Read all of standard input. Raises UsageFailed if it exceeds INPUT_BYTES_MAX."""
         return _whole(self.stdin, STDIN)
 
     def read_all(self) -> str:
-        """The text on standard input: a policy, a key, a token. Raises UsageFailed for what is no text."""
+        """Read standard input as text, such as a policy, key or token. Raises UsageFailed if it cannot be decoded."""
         try:
             return decode_document(self.read_bytes(), STDIN)
         except ValueError as error:
             raise UsageFailed(str(error)) from error
 
     def text_of(self, given: str) -> str:
-        """An argument that is a text, or the text on standard input if it is "-"."""
+        """Return the argument, or the stripped contents of standard input if the argument is "-"."""
         return self.read_all().strip() if given == "-" else given
 
     def ask_hidden(self, question: str) -> str:
-        """Ask on the terminal without echo. Raises NotTerminal when standard input is none."""
+        """Prompt for input without echo. Raises NotTerminal if standard input is not a terminal."""
         self.stderr.write(question)
         self.stderr.flush()
         try:
@@ -97,7 +97,7 @@ class Streams(NamedTuple):
 
 
 def read_file(path: str) -> bytes:
-    """A file that a command was given. Raises ValueError naming the file."""
+    """Read a file named on the command line. Raises ValueError naming the file."""
     try:
         with open(path, "rb") as file:  # noqa: PTH123  -- pathlib costs 5 ms
             return _whole(file, path)
@@ -113,7 +113,7 @@ def _whole(file: BinaryIO, name: str) -> bytes:
 
 
 def _read_hidden(descriptor: int) -> str:
-    """One line with the terminal's echo switched off, and on again whatever happens."""
+    """Read one line with terminal echo disabled, and always restore the terminal settings."""
     import termios
 
     before = termios.tcgetattr(descriptor)

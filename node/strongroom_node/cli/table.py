@@ -1,4 +1,4 @@
-"""Columns of text, as wide as their longest cell."""
+"""Text tables, with each column as wide as its longest cell."""
 
 from collections.abc import Iterable, Sequence
 
@@ -7,14 +7,14 @@ from strongroom_node.cli.plain import wrap
 GAP = "    "
 EMPTY = "n/a"
 LAST_WIDTH_MIN = 16
-"""Of a column that is wrapped: most words fit."""
+"""Minimum width of a wrapped last column; most words fit in it."""
 
 BLANK = "\x00"
-"""Stands for a cell that is really empty, until the columns are made."""
+"""Placeholder for a cell that must stay blank instead of showing `n/a`; replaced after layout."""
 
 
 def columns(rows: Sequence[Sequence[str]], gap: str = GAP) -> str:
-    """Rows under each other; an empty cell shows `n/a`; the last column is not padded."""
+    """Align rows in columns. An empty cell shows `n/a`, and the last column is not padded."""
     cells = [[cell.strip() or EMPTY for cell in row] for row in rows]
     widths: list[int] = []
     for row in cells:
@@ -30,14 +30,14 @@ def columns(rows: Sequence[Sequence[str]], gap: str = GAP) -> str:
 
 
 def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """A header, a line of dashes under each word of it, and the rows."""
+    """Format a table with a header that is underlined with dashes."""
     return columns([header, ["-" * len(word) for word in header], *rows])
 
 
 def fitted(header: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> str:
-    """As `table`, in lines of at most `width` characters, which a terminal would break anywhere.
+    """Format a table in lines of at most `width` characters, so that the terminal does not wrap it arbitrarily.
 
-    The last column gets several lines, or, where that is not enough, each row a block of its own.
+    The last column is wrapped. If that is not enough, each row becomes a separate block.
     """
     whole = table(header, rows)
     if _width(whole) <= width:
@@ -59,17 +59,17 @@ def _width(text: str) -> int:
 
 
 def key_value(rows: Sequence[tuple[str, str]]) -> str:
-    """A table of two columns, `Key` and `Value`."""
+    """Format a table with the columns `Key` and `Value`."""
     return table(("Key", "Value"), rows)
 
 
 def banner(title: str, width: int) -> str:
-    """A title between equals signs, about `width` characters long, at least two signs on each side."""
+    """Center a title between equals signs, about `width` characters wide, with at least two signs on each side."""
     signs = max(width - len(title) - 2, 4)
     marks = "=" * ((signs + 1) // 2)
     return f"{marks} {title} {marks}"
 
 
 def map_banner(title: str, names: Iterable[str]) -> str:
-    """A banner as wide as a key_value table of these keys whose values are as long as their header."""
+    """Return a banner as wide as a `key_value` table with these keys and values no longer than their header."""
     return banner(title, max((len(name) for name in names), default=0) + len(GAP) + len("Value"))

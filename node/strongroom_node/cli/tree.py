@@ -1,4 +1,4 @@
-"""The one list of commands: where each is, and a line about it. Nothing is imported before it runs."""
+"""The command tree: each command's location and summary. A command's module is imported only when needed."""
 
 from typing import Final
 

@@ -1,10 +1,10 @@
-"""The version this program answers with: Vault's, so that scripts which look for it go on working."""
+"""The version that the CLI reports. It leads with Vault's version, so that scripts that check it keep working."""
 
 from strongroom_node.version import VAULT_VERSION
 
 
 def version_line() -> str:
-    """The first line of `strongroom version`."""
+    """Return the first line of `strongroom version`."""
     from importlib.metadata import PackageNotFoundError, version
 
     try:

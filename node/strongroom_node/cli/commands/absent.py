@@ -1,4 +1,4 @@
-"""`agent` and `proxy`: commands Vault has and this version does not."""
+"""`agent` and `proxy`: Vault commands that this version does not provide."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""`audit verify`: hold the log of an audit device against its own chain and against what the cluster knows of it."""
+"""`audit verify`: check an audit log against its own hash chain and the chain links stored in the cluster."""
 
 from collections.abc import Iterator
 from contextlib import nullcontext
@@ -16,7 +16,7 @@ _DOING: Final = "Error verifying the audit log"
 
 
 class _Lines:
-    """The lines of several files, one after the other, and which line is where."""
+    """The concatenated lines of several files, with a mapping back to file and line number."""
 
     def __init__(self, context: Context) -> None:
         self._stdin = context.streams.stdin
@@ -36,7 +36,7 @@ class _Lines:
                 raise CommandFailed(f"{_DOING}: {path}: {error.strerror}") from error
 
     def place(self, line: int) -> str:
-        """File and line of a line that is counted over all files from 1; empty for 0."""
+        """Return the `FILE:LINE: ` prefix for a 1-based line number across all files, or an empty string for 0."""
         if not line:
             return ""
         before, path = next(begin for begin in reversed(self._begins) if begin[0] < line)
@@ -81,7 +81,7 @@ def _verify(context: Context) -> int:
 
 
 def _elsewhere(context: Context, links: dict[str, dict[str, Any]]) -> Iterator[str]:
-    """Other logs of the same devices on the same nodes. One begins when a device is enabled, or a spool is lost."""
+    """Report other chains of the same devices and nodes. A chain starts when a device is enabled or a spool is lost."""
     here = {(link["node"], link["device"]) for link in links.values()}
     reply = context.call(_DOING, "LIST", "sys/audit-chains", not_found_ok=True)
     for chain, link in (reply.data().get("key_info") or {}).items():

@@ -40,7 +40,7 @@ CAMEL: Final = {"id": "ID"}
 
 
 def _read(context: Context, path: str) -> Body:
-    """The answer's data; empty where the storage is not raft."""
+    """Return the response data, or an empty dict if the storage is not Raft."""
     try:
         return context.call("", "GET", path).data()
     except CommandFailed as error:
@@ -103,7 +103,7 @@ def _list(value: Any) -> list[str]:
 
 
 def _renamed(value: Any) -> Any:
-    """The state with keys as Vault's program names them (`FailureTolerance`), server names left alone."""
+    """Convert the state's keys to the names in Vault's CLI, such as `FailureTolerance`. Server names are unchanged."""
     renamed: Body = {}
     for key, item in value.items():
         if key == "servers" and isinstance(item, dict):

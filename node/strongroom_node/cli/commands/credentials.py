@@ -1,4 +1,4 @@
-"""The typed credentials of a login, and a way to ask for missing ones."""
+"""The credentials for a login, and prompting for missing ones."""
 
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
@@ -9,11 +9,14 @@ Ask = Callable[[str], str]
 
 
 class LoginFailed(Exception):
-    """Credentials are missing or make no sense; nothing was sent."""
+    """Credentials are missing or invalid, or the login could not be completed."""
 
 
 class Credentials(NamedTuple):
-    """The mount's path, the typed values, and two ways to the user: `ask` (None if nobody is there) and `note`."""
+    """The mount path and the values from the command line.
+
+    `ask` prompts the user and is None in non-interactive mode; `note` prints a message.
+    """
 
     path: str
     values: dict[str, str]
@@ -22,18 +25,18 @@ class Credentials(NamedTuple):
     note: Callable[[str], None]
 
     def __repr__(self) -> str:
-        """Without the values."""
+        """Omit the values, which are secret."""
         return f"<credentials for {self.path}>"
 
     def need(self, name: str) -> str:
-        """A value that must be there. Raises LoginFailed."""
+        """Return a required value. Raises LoginFailed if it is missing."""
         value = self.values.get(name, "")
         if not value:
             raise LoginFailed(f"'{name}' must be specified")
         return value
 
     def secret(self, name: str, question: str) -> str:
-        """A value that is asked for, without echo, when it was not typed. Raises LoginFailed."""
+        """Return a value, prompting for it without echo if it was not provided. Raises LoginFailed."""
         value = self.values.get(name, "")
         if value:
             return value

@@ -1,4 +1,4 @@
-"""`read`, `write`, `delete`, `list`, `patch` and `unwrap`: bare access to paths."""
+"""`read`, `write`, `delete`, `list`, `patch` and `unwrap`: generic access to API paths."""
 
 from typing import Any, Final
 
@@ -18,7 +18,7 @@ DETAILED: Final = Flag("detailed", "Show more about each item, where the path kn
 
 
 def query_of(data: dict[str, Any]) -> dict[str, str | list[str]]:
-    """K=V data as query parameters."""
+    """Convert K=V data to query parameters."""
     return {
         name: [plain(item) for item in value] if isinstance(value, list) else plain(value)
         for name, value in data.items()
@@ -55,13 +55,13 @@ def _send(context: Context, method: str) -> int:
     if method == "PATCH":
         body = data
     reply = context.call(f"Error writing data to {path}", method, path, body)
-    if ignored := reply.headers.get(WARNING_HEADER):  # of an answer without a body, which can have no warnings
+    if ignored := reply.headers.get(WARNING_HEADER):  # a response without a body has its warning in a header
         print_warnings(context, [ignored])
     return written(context, reply.secret(), path)
 
 
 def written(context: Context, secret: Secret | None, path: str) -> int:
-    """Report that a write is done, or print its answer."""
+    """Print the response to a write, or a success message if there is none."""
     if secret is None:
         if context.format == "table" and not (context.flags.has("field") and context.flags.text("field")):
             context.streams.line(f"Success! Data written to: {path}")
@@ -77,7 +77,7 @@ def _delete(context: Context) -> int:
 
 
 def deleted(context: Context, secret: Secret | None, path: str) -> int:
-    """Report that a delete is done, or print its answer."""
+    """Print the response to a delete, or a success message if it has no content."""
     if secret is not None and (secret.data or secret.auth or secret.wrap_info):
         return print_secret(context, secret)
     if secret is not None:
@@ -111,7 +111,7 @@ def print_listing(context: Context, path: str, query: dict[str, str | list[str]]
 
 
 def _keys(secret: Secret) -> list[Any] | None:
-    """The keys, if the answer is a listing."""
+    """Return the keys of a list response, or None for any other response."""
     keys = (secret.data or {}).get("keys")
     return keys if isinstance(keys, list) else None
 
@@ -131,7 +131,7 @@ def _print_keys(context: Context, secret: Secret) -> int:
 
 
 def _listing(keys: list[str], info: dict[str, Any]) -> str:
-    """A column of keys, and one for every name the details know."""
+    """Format a table with a column of keys and one column for each field in `info`."""
     details = {key: value for key, value in info.items() if isinstance(value, dict)}
     names = sorted({name for value in details.values() for name in value})
     rows = [[key, *(plain(details.get(key, {}).get(name)) for name in names)] for key in keys]
@@ -155,7 +155,7 @@ def _unwrap(context: Context) -> int:
         context.streams.note("Could not find wrapped response")
         return SERVER_ERROR
     if _keys(secret) is not None and not context.flags.text("field"):
-        return _print_keys(context, secret)  # what "list" would have printed
+        return _print_keys(context, secret)  # the same output as "list"
     return print_secret(context, secret)
 
 

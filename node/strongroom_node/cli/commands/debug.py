@@ -1,4 +1,4 @@
-"""`debug`: asks a server about itself for a while and keeps the answers."""
+"""`debug`: poll a server's status for a period and save the responses in a bundle."""
 
 import json
 import os
@@ -28,7 +28,7 @@ ASKED: Final = {
     "requests": "sys/in-flight-req",
     "server-status": "sys/health",
 }
-"""Asked again and again, each into a file of JSON."""
+"""The targets that are polled repeatedly, each into its own JSON file."""
 
 TARGETS: Final = (*ASKED, "log", "pprof")
 _ANY_STATE: Final = dict.fromkeys(("standbycode", "sealedcode", "uninitcode", "removedcode"), "200")
@@ -55,7 +55,7 @@ def _run(context: Context) -> int:
     duration = flags.number("duration") / SECOND
     intervals = {name: flags.number("metrics-interval" if name == "metrics" else "interval") / SECOND for name in ASKED}
     client = context.client()
-    refused: dict[str, str] = {}  # the reason for each target of which the bundle has nothing else
+    refused: dict[str, str] = {}  # the error for each target that yielded no data
     if "log" in targets:
         _beside(_follow_log, client, folder / "vault.log", flags.text("log-format"), refused)
     profiling = _beside(_profile, client, folder, duration, refused) if "pprof" in targets else None
@@ -78,7 +78,7 @@ def _run(context: Context) -> int:
 
 
 def _tell_refused(context: Context, refused: dict[str, str]) -> None:
-    """Name what the bundle lacks, with each reason once."""
+    """Warn about the targets missing from the bundle, grouped by error."""
     if refused:
         context.streams.note("WARNING! The bundle lacks what the server refused:\n")
     for reason in dict.fromkeys(refused.values()):
@@ -87,7 +87,7 @@ def _tell_refused(context: Context, refused: dict[str, str]) -> None:
 
 
 def _reason(errors: Iterable[str]) -> str:
-    """The server's lines as one."""
+    """Join the server's error messages into one line."""
     return " ".join(" ".join(errors).split()).removeprefix("1 error occurred: * ") or "no reason was given"
 
 
@@ -125,7 +125,7 @@ def _ask(client: Client, path: str, *, is_first: bool) -> dict[str, Any]:
 
 
 def _beside(work: Callable[..., None], *arguments: object) -> Thread:
-    """Run work that waits for the server. The log has no end: that thread ends with the command."""
+    """Start a blocking call in a daemon thread. The log stream is endless, so its thread stops with the process."""
     thread = Thread(target=work, args=arguments, daemon=True)
     thread.start()
     return thread
@@ -145,7 +145,7 @@ def _follow_log(client: Client, file: Path, style: str, refused: dict[str, str])
 
 
 def _profile(client: Client, folder: Path, duration_seconds: float, refused: dict[str, str]) -> None:
-    """What the server's processor and memory were used for."""
+    """Save the server's goroutine, heap and CPU profiles."""
     seconds = int(min(max(duration_seconds, 1.0), _PROFILE_SECONDS_MAX))
     for name, query in (("goroutine", {}), ("heap", {}), ("profile", {"seconds": str(seconds)})):
         try:

@@ -1,4 +1,4 @@
-"""`operator diagnose`: reads the configuration as a server would, and looks for what would keep it from working."""
+"""`operator diagnose`: load the configuration as a server would, and check for problems."""
 
 import os
 from importlib import import_module

@@ -29,7 +29,7 @@ POLL_TIMEOUT_SECONDS: Final = 1.0
 """Short, because a load balancer may pass a poll to the silent node."""
 
 SETTLE_SECONDS: Final = 2.0
-"""Load continues for so long after the fault, to catch a second election when the drilled node rejoins."""
+"""How long the load continues after the fault, to catch a second election when the drilled node rejoins."""
 
 RECOVERY_SECONDS_MAX: Final = 20.0
 """Time after the fault for the cluster to serve again: several elections at the slowest Raft timings."""
@@ -187,7 +187,7 @@ def _measure(context: Context, clients: Sequence[Client], drill: Body, max_gap_s
 
 
 def _wait_for_outcome(clients: Sequence[Client], drill: Body, load: Load, progress: Progress) -> Body:
-    """Poll until the drill has ended and requests succeed again, or until the deadline. Return its last state."""
+    """Poll until the drill is over and requests succeed again, or until the deadline. Return its last state."""
     pollers = itertools.cycle([client.with_settings(timeout_seconds=POLL_TIMEOUT_SECONDS) for client in clients])
     fault_time = load.start_time + drill["warmup_seconds"]
     resume_time = fault_time + drill["seconds"]
@@ -215,7 +215,7 @@ def _poll(client: Client, drill: Body) -> Body:
 
 
 def _finish(context: Context, client: Client, drill: Body) -> None:
-    """Remove the temporary mount, or say when the cluster will."""
+    """Remove the temporary mount, or report when the cluster will remove it."""
     try:
         client.call("DELETE", PATH)
     except ClientError as error:

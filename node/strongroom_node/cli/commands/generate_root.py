@@ -1,4 +1,4 @@
-"""`operator generate-root`: key holders make a root token together."""
+"""`operator generate-root`: generate a root token with a threshold of key shares."""
 
 import secrets
 import string
@@ -47,7 +47,7 @@ the value, pass "-" as the argument to read from stdin. The raw error was:  {err
 
 
 def _path(context: Context) -> str:
-    """Which kind of token is made."""
+    """Return the API path for the requested kind of token."""
     if context.flags.on("dr-token"):
         return "sys/replication/dr/secondary/generate-operation-token"
     return "sys/generate-recovery-token" if context.flags.on("recovery-token") else "sys/generate-root"
@@ -77,7 +77,7 @@ def _read(context: Context) -> Body:
 def _generate_otp(context: Context) -> int:
     try:
         length = int(_read(context).get("otp_length") or OTP_LENGTH_DEFAULT)
-    except CommandFailed:  # a one-time password can be made without a server
+    except CommandFailed:  # an OTP can be generated without a server
         length = OTP_LENGTH_DEFAULT
     alphabet = string.ascii_letters + string.digits
     otp = "".join(secrets.choice(alphabet) for _ in range(min(length, 256)))
@@ -102,7 +102,7 @@ def _decode(context: Context) -> int:
 
 
 def decode_token(encoded: str, otp: str) -> str:
-    """The token hidden in `encoded` (base64 without padding) by XOR with the one-time password. Raises ValueError."""
+    """Decode a root token: unpadded base64, XORed with the one-time password. Raises ValueError."""
     padded = encoded + "=" * (-len(encoded) % 4)
     try:
         hidden = b64decode(padded, validate=True)

@@ -31,7 +31,7 @@ def _print(context: Context, status: Body) -> int:
 
 
 def _stamp(text: str) -> str:
-    """RFC 3339 as Go's RFC 822: "23 Nov 26 19:29 UTC"."""
+    """Convert an RFC 3339 timestamp to Go's RFC 822 layout: "23 Nov 26 19:29 UTC"."""
     seconds, _, _ = text.partition(".")
     try:
         moment = datetime.strptime(seconds.removesuffix("Z") + "+0000", "%Y-%m-%dT%H:%M:%S%z")

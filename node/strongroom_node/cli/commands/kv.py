@@ -24,21 +24,21 @@ _SECTION: Final = "Common Options"
 
 
 def print_block(context: Context, title: str, data: Body) -> None:
-    """A titled table of a map."""
+    """Print a dict as a table under a title."""
     context.streams.line(map_banner(title, data))
     rows = [(key, human_seconds(data[key]) if is_duration_name(key) else plain(data[key])) for key in sorted(data)]
     context.streams.line(key_value(rows))
 
 
 def print_path(context: Context, title: str, path: str) -> None:
-    """A titled path and an empty line."""
+    """Print a path under a title, followed by a blank line."""
     context.streams.line(banner(title, len(path)))
     context.streams.line(path)
     context.streams.line()
 
 
 def no_such_version(context: Context, kv: KVPath, version: int) -> int:
-    """Report that a secret lacks a version, and how to see which it has: exit code 2."""
+    """Report that a version does not exist and how to list the versions, and return exit code 2."""
     code = nothing_found(context, kv.under("data"))
     listing = f"{context.program} kv metadata get {kv.plain}"
     context.streams.note(f'Asked for was version {version}. Which there are: "{listing}"')
@@ -119,7 +119,7 @@ def _write_version(context: Context, kv: KVPath, body: Body) -> int:
 
 
 def _with_version(context: Context, kv: KVPath, error: CommandFailed) -> CommandFailed:
-    """The error, and the present version if it is about that and the token may know it."""
+    """Add the current version to a check-and-set error, if the token may read the metadata."""
     if "check-and-set parameter did not match" not in str(error):
         return error
     try:
@@ -130,7 +130,7 @@ def _with_version(context: Context, kv: KVPath, error: CommandFailed) -> Command
 
 
 def print_version(context: Context, path: str, secret: Secret | None) -> int:
-    """Print what writing a version answered: its path and its metadata."""
+    """Print the response to a versioned write: the path and the version's metadata."""
     if secret is None:
         return written(context, None, path)
     is_plain = context.format == "table" and not context.flags.text("field") and secret.wrap_info is None
@@ -160,7 +160,7 @@ def _patch(context: Context) -> int:
 
 
 def _merge(context: Context, kv: KVPath, data: Body, *, is_only: bool) -> int:
-    """An HTTP PATCH; where policy or server does not allow it, read and write instead unless told not to."""
+    """Send an HTTP PATCH. On a 403 or 405, fall back to read-modify-write unless `is_only` is set."""
     path = kv.under("data")
     options = {"cas": context.flags.number("cas")} if context.flags.number("cas") > 0 else {}
     try:
@@ -175,7 +175,7 @@ def _merge(context: Context, kv: KVPath, data: Body, *, is_only: bool) -> int:
 
 
 def pre_read(context: Context, path: str, version: int = 0) -> Secret | None:
-    """A version's data and metadata, read to make a write from them; None for a key that is not there."""
+    """Read a version's data and metadata in preparation for a write. A 404 is returned, not raised."""
     client = context.client()
     query: dict[str, str | list[str]] = {"version": str(version)} if version else {}
     return context.attempt(
@@ -191,7 +191,7 @@ def _read_then_write(context: Context, kv: KVPath, data: Body) -> int:
     current, metadata = body.get("data"), body.get("metadata")
     if not isinstance(current, dict) or not isinstance(metadata, dict):
         return nothing_found(context, path)
-    removed = {key for key, value in data.items() if value is None}  # what is null already stays so
+    removed = {key for key, value in data.items() if value is None}  # stored nulls are preserved
     merged: dict[str, Any] = {key: value for key, value in {**current, **data}.items() if key not in removed}
     cas = context.flags.number("cas")
     return _write_version(

@@ -1,4 +1,4 @@
-"""`kv metadata`: what a versioned engine knows about a key."""
+"""`kv metadata`: the metadata of a key in KV version 2."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Finds the mount and the version of the key-value engine behind a path."""
+"""Resolution of a path to its KV mount and engine version."""
 
 from typing import Final, NamedTuple
 
@@ -16,7 +16,7 @@ MOUNT: Final = Flag(
 
 
 class KVPath(NamedTuple):
-    """A key: its mount (no slash at the end), its name in the mount, and the engine's version."""
+    """A key's mount (without a trailing slash), its name within the mount, and the engine's version."""
 
     mount: str
     key: str
@@ -24,15 +24,15 @@ class KVPath(NamedTuple):
 
     @property
     def plain(self) -> str:
-        """Mount and key, as version 1 has them."""
+        """Return the API path in KV version 1: the mount followed by the key."""
         return f"{self.mount}/{self.key}" if self.key else self.mount
 
     def under(self, prefix: str) -> str:
-        """The API path below one of version 2's prefixes (`data`, `metadata`, `delete` ...)."""
+        """Return the API path under a KV version 2 prefix, such as `data`, `metadata` or `delete`."""
         return f"{self.mount}/{prefix}/{self.key}" if self.key else f"{self.mount}/{prefix}"
 
     def refuse_versions(self, flag: str) -> None:
-        """Raises UsageFailed: what was asked of one version must not be done to all there is."""
+        """Raise UsageFailed on KV version 1, where an operation meant for one version would affect the only copy."""
         if self.version != 2:
             raise UsageFailed(
                 f"{self.mount}/ is a K/V engine of version 1, which keeps no versions: -{flag} means nothing there. "
@@ -41,7 +41,7 @@ class KVPath(NamedTuple):
 
 
 def resolve(context: Context) -> KVPath:
-    """The path the first argument means. Raises CommandFailed, UsageFailed."""
+    """Resolve the first argument to a KV path. Raises CommandFailed or UsageFailed."""
     argument = clean_path(context.arguments[0])
     given = clean_path(context.flags.text("mount")) if context.flags.has("mount") else ""
     if given:
@@ -57,9 +57,9 @@ def resolve(context: Context) -> KVPath:
 
 
 def mount_of(context: Context, path: str) -> tuple[str, int]:
-    """The mount a path lies in and its version, 1 if the server does not say (404, or it is too old).
+    """Return the mount that contains a path, and its KV version. On a 404, as from old servers, assume version 1.
 
-    Raises CommandFailed when the server refuses or cannot be reached.
+    Raises CommandFailed if the server returns another error or is unreachable.
     """
     try:
         data = context.call("", "GET", f"sys/internal/ui/mounts/{path}", is_certain=True, is_wrapped=False).data()

@@ -1,4 +1,4 @@
-"""`kv delete`, `undelete`, `destroy`, `rollback` and `enable-versioning`: what is done to versions."""
+"""`kv delete`, `undelete`, `destroy`, `rollback` and `enable-versioning`: operations on versions."""
 
 from typing import Final
 
@@ -21,7 +21,7 @@ VERSIONS: Final = Flag(
 
 
 def _versions(context: Context) -> list[str]:
-    """The version numbers of every `-versions` flag."""
+    """Return the version numbers from all `-versions` flags."""
     numbers = [number.strip() for text in context.flags.many("versions") for number in text.split(",")]
     return [number for number in numbers if number]
 

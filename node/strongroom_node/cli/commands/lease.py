@@ -23,7 +23,7 @@ def _lookup(context: Context) -> int:
 
 
 def _renew(context: Context) -> int:
-    # Two arguments are the way it was before version 0.9.2: the increment in seconds came second.
+    # The two-argument form predates Vault 0.9.2: the second argument is the increment in seconds.
     lease, increment = _lease_id(context), context.flags.number("increment") // SECOND
     if len(context.arguments) == 2:
         if not context.arguments[1].isdigit():

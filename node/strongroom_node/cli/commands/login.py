@@ -1,4 +1,4 @@
-"""`login`: gets a token and keeps it for the next commands."""
+"""`login`: obtain a token and store it for later commands."""
 
 from typing import Final
 
@@ -93,13 +93,13 @@ def _credentials(context: Context, method: str) -> Credentials:
 
 
 def _opened(client: Client, secret: Secret) -> Secret | None:
-    """A wrapped login, unwrapped: it is stored, so it must be the token itself."""
+    """Unwrap a wrapped login response, so that the client token can be stored."""
     token = str((secret.wrap_info or {}).get("token") or "")
     return client.with_token(token).call("PUT", "sys/wrapping/unwrap").secret()
 
 
 def _store(context: Context, secret: Secret) -> bool:
-    """Keep the token for the next commands; False, and a word about it, if that cannot be done."""
+    """Store the token with the token helper. On failure, print the error and return False."""
     token = str((secret.auth or {}).get("client_token") or "")
     if not token:
         return True
@@ -115,7 +115,7 @@ def _store(context: Context, secret: Secret) -> bool:
 
 
 def _print(context: Context, secret: Secret, *, is_token_only: bool, is_stored: bool | None) -> int:
-    """Print the result of a login; `is_stored` is None if standard error has it already."""
+    """Print the result of a login. `is_stored` is None if a storage failure has already been reported."""
     if is_token_only:
         context.streams.raw(str(secret_field(secret, "token" if secret.auth else "wrapping_token") or ""))
         return OK

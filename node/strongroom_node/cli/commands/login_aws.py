@@ -1,4 +1,4 @@
-"""`login -method=aws`: signs a question to AWS, which the server asks to learn who we are."""
+"""`login -method=aws`: sign an STS GetCallerIdentity request, which the server sends to identify the caller."""
 
 import json
 import time
@@ -14,7 +14,7 @@ QUESTION: Final = b"Action=GetCallerIdentity&Version=2011-06-15"
 
 
 def authenticate(client: Client, credentials: Credentials) -> Secret | None:
-    """Sign the question who we are, and let the server ask it."""
+    """Sign a GetCallerIdentity request and log in with it."""
     values, region = credentials.values, credentials.values.get("region") or "us-east-1"
     host = "sts.amazonaws.com" if region == "us-east-1" else f"sts.{region}.amazonaws.com"
     url = f"https://{host}{'.cn' if region.startswith('cn-') else ''}/"
@@ -31,7 +31,7 @@ def authenticate(client: Client, credentials: Credentials) -> Secret | None:
 
 
 def _aws_keys(credentials: Credentials) -> AWSKeys:
-    """Keys that were typed, else those of the environment, else what AWS' SDK finds, if it is there."""
+    """Find AWS credentials in the arguments, then in the environment, then through botocore if it is installed."""
     for given, names in (
         (credentials.values, ("aws_access_key_id", "aws_secret_access_key", "aws_security_token")),
         (credentials.environment, ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")),

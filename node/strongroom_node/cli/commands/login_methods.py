@@ -10,7 +10,7 @@ from strongroom_node.client.secret import Body, Secret
 
 
 class Method(NamedTuple):
-    """One method: how to log in, and what its help says."""
+    """An auth method's login function and help text."""
 
     authenticate: Callable[[Client, Credentials], Secret | None]
     help: str
@@ -33,7 +33,7 @@ def _token(client: Client, credentials: Credentials) -> Secret | None:
 
 
 def token_secret(data: Body) -> Secret:
-    """An existing token, in the form of a login's answer."""
+    """Convert a token's lookup data to the form of a login response."""
     auth: Body = {
         "client_token": data.get("id"),
         "accessor": data.get("accessor") or "",
@@ -103,13 +103,13 @@ def _jwt(client: Client, credentials: Credentials) -> Secret | None:
 
 
 def _aws(client: Client, credentials: Credentials) -> Secret | None:
-    from strongroom_node.cli.commands.login_aws import authenticate  # signatures, which no other method needs
+    from strongroom_node.cli.commands.login_aws import authenticate  # only this method needs request signing
 
     return authenticate(client, credentials)
 
 
 def _oidc(client: Client, credentials: Credentials) -> Secret | None:
-    from strongroom_node.cli.commands.login_oidc import authenticate  # a listener, which no other method needs
+    from strongroom_node.cli.commands.login_oidc import authenticate  # only this method needs a listener
 
     return authenticate(client, credentials)
 

@@ -1,4 +1,4 @@
-"""The second step of a login: passcodes that are asked for, devices that the server asks."""
+"""The MFA step of a login: passcode prompts and push confirmations."""
 
 from typing import Any, Final
 
@@ -17,9 +17,10 @@ _ASKING: Final = "The server asks for the confirmation now: answer on your devic
 
 
 def finish(context: Context, client: Client, secret: Secret, ask: Ask | None) -> Secret | None:
-    """The answer with the token, if the login needs a second factor that can be asked for here.
+    """Complete a login's MFA requirement interactively, and return the response with the token.
 
-    The same answer if it cannot: nobody is there, or there is a choice of methods. Raises ClientError.
+    Return `secret` unchanged if it needs no MFA, if no passcode can be obtained, or if a constraint offers several
+    methods. Raises ClientError.
     """
     requirement = (secret.auth or {}).get("mfa_requirement")
     if not isinstance(requirement, dict):
@@ -33,7 +34,7 @@ def finish(context: Context, client: Client, secret: Secret, ask: Ask | None) ->
 
 
 def _asked(context: Context, methods: list[dict[str, Any]], ask: Ask | None) -> dict[str, list[str]]:
-    """The passcodes by method, asked for one by one; empty if there is nobody to ask."""
+    """Prompt for each method's passcode and return the MFA payload, or an empty dict if a passcode is missing."""
     payload: dict[str, list[str]] = {}
     for method in methods:
         payload[str(method.get("id"))] = []
@@ -52,12 +53,12 @@ def _asked(context: Context, methods: list[dict[str, Any]], ask: Ask | None) -> 
 
 
 def is_unfinished(secret: Secret) -> bool:
-    """Whether a second factor is still needed for a token."""
+    """Return whether the login still requires a second factor."""
     return bool((secret.auth or {}).get("mfa_requirement"))
 
 
 def _only_methods(requirement: dict[str, Any]) -> list[dict[str, Any]]:
-    """The one method of each constraint; nothing if one of them leaves a choice."""
+    """Return the only method of each constraint, or an empty list if any constraint offers a choice."""
     constraints = requirement.get("mfa_constraints")
     choices = [one.get("any") or [] for one in constraints.values()] if isinstance(constraints, dict) else []
     if not all(len(methods) == 1 for methods in choices):

@@ -1,4 +1,4 @@
-"""`login -method=oidc`: a browser logs in at the provider, and brings the result to a listener of this program."""
+"""`login -method=oidc`: the user logs in at the provider, which redirects the browser to a local listener."""
 
 import os
 import secrets
@@ -18,7 +18,7 @@ from strongroom_node.client.secret import Secret
 
 PORT: Final = "8250"
 WAIT_SECONDS_MAX: Final = 600.0
-"""The server forgets a login after as long."""
+"""Matches the time after which the server expires a pending login."""
 FORM_BYTES_MAX: Final = 1 << 20
 CALLBACK: Final = "/oidc/callback"
 
@@ -30,7 +30,7 @@ _PAGE: Final = "<!doctype html><meta charset=utf-8><title>Login</title><p>{text}
 
 
 class _Listener(ThreadingMixIn, TCPServer):
-    """Waits for the one browser that brings `state`. What anybody else sends is refused, and keeps nobody waiting."""
+    """A listener for the one callback that carries `state`. Other requests are rejected and cannot block it."""
 
     allow_reuse_address = True
     daemon_threads = True
@@ -42,7 +42,7 @@ class _Listener(ThreadingMixIn, TCPServer):
         self.answers: Queue[dict[str, str]] = Queue(1)
 
     def wait(self) -> dict[str, str]:
-        """The answer of the provider. Raises LoginFailed if it does not come in time."""
+        """Wait for the provider's callback and return its parameters. Raises LoginFailed on timeout."""
         threading.Thread(target=self.serve_forever, kwargs={"poll_interval": 0.1}, daemon=True).start()
         try:
             return self.answers.get(timeout=WAIT_SECONDS_MAX)
@@ -57,11 +57,11 @@ class _Handler(BaseHTTPRequestHandler):
     timeout = 10.0
 
     def do_GET(self) -> None:
-        """The browser comes back with the answer in the address."""
+        """Handle a callback with its parameters in the query string."""
         self._take(urlsplit(self.path).query)
 
     def do_POST(self) -> None:
-        """The provider had the browser post a form."""
+        """Handle a callback in the `form_post` response mode."""
         length = self.headers.get("Content-Length", "")
         size = int(length) if length.isascii() and length.isdigit() and len(length) < 9 else 0
         self._take(self.rfile.read(min(size, FORM_BYTES_MAX)).decode("latin-1"))
@@ -79,15 +79,15 @@ class _Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(page.encode())
         if is_ours:
-            with suppress(Full):  # the browser has loaded the page again
+            with suppress(Full):  # the browser reloaded the page
                 self.server.answers.put_nowait({**found, "method": self.command})
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002  -- the library's name
-        """Say nothing: the address holds the code."""
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002  -- the base class's name
+        """Suppress request logging, because the URL contains the authorization code."""
 
 
 def authenticate(client: Client, credentials: Credentials) -> Secret | None:
-    """Listen, send the user's browser to the provider, and end the login with what it brings. Raises LoginFailed."""
+    """Start the listener, send the browser to the provider, and log in with the callback. Raises LoginFailed."""
     values = credentials.values
     try:
         listener = _Listener((values.get("listenaddress") or "localhost", int(values.get("port") or PORT)))
@@ -119,7 +119,7 @@ def _finish(client: Client, path: str, answer: dict[str, str], nonce: str) -> Se
 
 
 def _open(url: str, credentials: Credentials) -> bool:
-    """Show an address in the user's browser, if there is a way."""
+    """Open a URL in the user's browser, and return whether a launcher was found."""
     program = shutil.which("open" if sys.platform == "darwin" else "xdg-open", path=credentials.environment.get("PATH"))
     if program is None:
         return False

@@ -1,4 +1,4 @@
-"""`operator migrate`: moves a cluster to another storage."""
+"""`operator migrate`: copy a cluster's data to another storage backend."""
 
 import os
 from importlib import import_module

@@ -1,4 +1,4 @@
-"""`monitor`: the server's log as it is written."""
+"""`monitor`: stream the server's log."""
 
 from typing import Final
 
@@ -12,7 +12,7 @@ from strongroom_node.client.errors import ClientError, ReplyInvalid
 LEVELS: Final = ("trace", "debug", "info", "warn", "error")
 FORMATS: Final = ("standard", "json")
 SILENCE_SECONDS_MAX: Final = 86_400.0
-"""A server may have nothing to say for long."""
+"""Read timeout for the stream; an idle server may log nothing for a long time."""
 
 
 def _run(context: Context) -> int:

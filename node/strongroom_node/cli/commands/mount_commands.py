@@ -25,7 +25,7 @@ DETAILED: Final = Flag("detailed", "Show every setting.", kind="bool", variable=
 
 
 class Mounted(NamedTuple):
-    """One kind of mounts, and Vault's words for it. `{}` in a text stands for the type, such as `kv`."""
+    """A kind of mount, with Vault's messages for it. `{}` in a message is replaced by the type, such as `kv`."""
 
     noun: str
     enabled: str
@@ -34,7 +34,7 @@ class Mounted(NamedTuple):
     listing_failed: str
     api: str
     prefix: str
-    """Stands before the path where both kinds share an endpoint: `auth/` or nothing."""
+    """The path prefix on endpoints that both kinds share: `auth/` or empty."""
     columns: tuple[str, ...] = ("type", "accessor", "description")
     enable_flags: tuple[Flag, ...] = ()
     tune_flags: tuple[Flag, ...] = ()
@@ -94,7 +94,7 @@ class Mounted(NamedTuple):
 
 
 def mount_commands(kind: Mounted, enable: str, disable: str, tune: str, move: str) -> tuple[Command, ...]:
-    """The commands `enable`, `disable`, `list`, `tune` and `move` of one kind. The texts are their help."""
+    """Build the `enable`, `disable`, `list`, `tune` and `move` commands of one kind. The strings are help texts."""
     shared = tune_flags(kind.noun.split()[-1])
 
     def on_mount(usage: str, text: str, run: Callable[[Context], int], *flags: Flag) -> Command:

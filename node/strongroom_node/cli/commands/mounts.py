@@ -39,7 +39,7 @@ _HEADER_LISTS: Final = (
 
 
 def tune_flags(noun: str) -> tuple[Flag, ...]:
-    """The flags that enabling and tuning share."""
+    """Return the flags that `enable` and `tune` share."""
     return (
         *(Flag(name, f"{text} May be repeated.", kind="strings") for name, _, text in _HEADER_LISTS),
         Flag("default-lease-ttl", f"The default life of the {noun}'s leases.", kind="duration"),
@@ -61,7 +61,7 @@ def tune_flags(noun: str) -> tuple[Flag, ...]:
 
 
 def enable_flags(noun: str) -> tuple[Flag, ...]:
-    """The flags of enabling alone."""
+    """Return the flags that only `enable` has."""
     return (
         Flag("external-entropy-access", "Let the mount use an external source of entropy.", kind="bool"),
         Flag("force-no-cache", "Never cache what the mount stores.", kind="bool"),
@@ -73,7 +73,7 @@ def enable_flags(noun: str) -> tuple[Flag, ...]:
 
 
 def options_of(context: Context) -> dict[str, str] | None:
-    """The mount options with `-version` among them; None for none."""
+    """Return the mount options, including `-version`, or None if there are none."""
     options = context.flags.pairs("options")
     if context.flags.number("version") > 0:
         options["version"] = str(context.flags.number("version"))
@@ -81,7 +81,7 @@ def options_of(context: Context) -> dict[str, str] | None:
 
 
 def enable_config(context: Context) -> Body:
-    """The `config` part of an enable request."""
+    """Build the `config` section of an enable request."""
     flags = context.flags
     config: Body = {
         "options": None,
@@ -93,7 +93,7 @@ def enable_config(context: Context) -> Body:
 
 
 def tune_body(context: Context) -> Body:
-    """The body of a tune request: only what was given, but for the TTLs, which are empty to stay as they are."""
+    """Build the body of a tune request from the flags that were set. An empty TTL leaves the TTL unchanged."""
     flags = context.flags
     body: Body = {
         "options": options_of(context),
@@ -130,7 +130,7 @@ def _collect_settings(context: Context) -> Body:
 
 
 def _lockout(context: Context) -> Body:
-    """The lockout settings that were given. Only auth methods have such flags."""
+    """Collect the user lockout flags that were set. Only auth methods have them."""
     flags = context.flags
     found: Body = {}
     if flags.given("user-lockout-threshold"):
@@ -144,13 +144,13 @@ def _lockout(context: Context) -> Body:
 
 
 def read_mounts(context: Context, doing: str, path: str) -> dict[str, Body]:
-    """Every mount that the server lists, sorted by path."""
+    """Return every mount that the server lists, sorted by path."""
     data = context.call(doing, "GET", path).data()
     return {name: data[name] for name in sorted(data) if isinstance(data[name], dict) and "type" in data[name]}
 
 
 def print_mounts_json(context: Context, mounts: Mapping[str, Body]) -> int:
-    """The mounts as a map, keys in Vault's order."""
+    """Print the mounts as JSON or YAML, with keys in Vault's order."""
     return print_value(context, {path: _ordered(mount) for path, mount in mounts.items()})
 
 
@@ -164,7 +164,7 @@ def _ordered(mount: Body) -> Body:
 
 
 def ttl_cell(config: Any, key: str, kind: str) -> str:
-    """A mount's TTL in a table: seconds, `system` for zero, `n/a` for mounts without leases."""
+    """Format a mount's TTL for a table: seconds, `system` for zero, or `n/a` for mounts without leases."""
     if kind in {"system", "cubbyhole"}:
         return "n/a"
     value = config.get(key) if isinstance(config, dict) else None
@@ -174,7 +174,7 @@ def ttl_cell(config: Any, key: str, kind: str) -> str:
 
 
 def mounts_table(mounts: Mapping[str, Body], *, has_token_type: bool = False) -> tuple[list[str], list[list[str]]]:
-    """The detailed table: its header and its rows."""
+    """Return the header and rows of the detailed table."""
     header = ["Path", "Plugin", "Accessor", "Default TTL", "Max TTL"]
     header += ["Token Type"] if has_token_type else ["Force No Cache"]
     header += ["Replication", "Seal Wrap", "External Entropy Access", "Options", "Description", "UUID", "Version"]
@@ -205,7 +205,7 @@ def mounts_table(mounts: Mapping[str, Body], *, has_token_type: bool = False) ->
 
 
 def move(context: Context, noun: str, prefix: str) -> int:
-    """Move a mount and wait until the server says it is done."""
+    """Move a mount, and poll until the server reports the outcome."""
     import time
 
     source, target = (argument.strip("/") + "/" for argument in context.arguments)

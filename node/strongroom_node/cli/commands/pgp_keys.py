@@ -1,4 +1,4 @@
-"""Reads public keys for shares: files with an armored, a binary or a base64 key."""
+"""Reading of the PGP public keys that encrypt key shares, from armored, binary or base64 files."""
 
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
@@ -11,13 +11,13 @@ ARMOR = b"-----BEGIN PGP PUBLIC KEY BLOCK-----"
 
 
 def read_keys(flag: str, texts: Sequence[str]) -> list[str]:
-    """The base64 of every key named by a repeated, comma-separated flag. Raises UsageFailed."""
+    """Return, as base64, every key named by a repeatable, comma-separated flag. Raises UsageFailed."""
     names = [name.strip() for text in texts for name in text.split(",")]
     return [read_key(flag, name) for name in names if name]
 
 
 def read_key(flag: str, name: str) -> str:
-    """The base64 of one key. A leading "@" is allowed. Raises UsageFailed naming the flag."""
+    """Read one key file and return the key as base64. A leading "@" is allowed. Raises UsageFailed naming the flag."""
     if name.startswith("keybase:"):
         raise UsageFailed(f'invalid value "{name}" for flag -{flag}: keybase is not supported; give a file')
     path = name.removeprefix("@")
@@ -44,7 +44,7 @@ def read_key(flag: str, name: str) -> str:
 
 
 def _dearmor(flag: str, name: str, content: bytes) -> bytes:
-    """The bytes inside an armor: what stands between the empty line and the checksum. RFC 9580 §6.2."""
+    """Decode the ASCII armor's body, between the blank line and the checksum (RFC 9580 §6.2)."""
     lines = [line.strip() for line in content.replace(b"\r\n", b"\n").strip().split(b"\n")]
     start = lines.index(b"") if b"" in lines else 0
     body = []

@@ -1,4 +1,4 @@
-"""`pki`: issuers of several mounts, compared and made."""
+"""`pki`: verify, list and create issuers across mounts."""
 
 from typing import Any, Final
 
@@ -25,7 +25,7 @@ _CRITERIA: Final = (
 
 
 def _issuer(context: Context, path: str) -> dict[str, Any]:
-    """An issuer's certificate and chain, by its path: `pki/issuer/default`."""
+    """Read an issuer's certificate and chain by its path, such as `pki/issuer/default`."""
     plain = path.strip("/").removesuffix("/json")
     if "/issuer/" not in f"/{plain}":
         raise UsageFailed(f"{path} is no issuer: name one as pki/issuer/default")
@@ -36,7 +36,7 @@ def _issuer(context: Context, path: str) -> dict[str, Any]:
 
 
 def _compared(parent: dict[str, Any], child: dict[str, Any]) -> dict[str, bool]:
-    """What speaks for one certificate having issued another."""
+    """Evaluate each criterion for whether `parent` issued `child`."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
 
@@ -143,7 +143,7 @@ def _read_constraints(certificate: Any) -> dict[str, Any]:
 
 
 def _settings(template: dict[str, Any]) -> dict[str, Any]:
-    """What a new issuer needs to be like another: its name, its key's type and how long it lasts."""
+    """Derive request fields from a template issuer: subject, constraints, key type and size, and TTL."""
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric import ec, rsa
     from cryptography.x509.oid import NameOID
@@ -185,7 +185,7 @@ def _settings(template: dict[str, Any]) -> dict[str, Any]:
 
 
 def _make(context: Context, parent: str, mount: str, data: dict[str, Any]) -> int:
-    """Make a key and a CSR in one mount, have it signed by an issuer of another, and bring the result back."""
+    """Generate a key and CSR in one mount, have an issuer in another mount sign it, and import the certificate."""
     if not data:
         raise UsageFailed("Name the new issuer: common_name=...")
     key_source = context.flags.text("type") if context.flags.has("type") else "internal"

@@ -1,4 +1,4 @@
-"""`pki health-check`: what of a certificate authority needs care, before somebody notices."""
+"""`pki health-check`: find problems in a PKI mount before they affect clients."""
 
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
@@ -20,7 +20,7 @@ CODES: Final[dict[str, int]] = {
     "critical": 4,
     "insufficient_permissions": 6,
 }
-"""Exit codes: the highest of all findings is that of the command."""
+"""The exit code of each status. The command exits with the highest code among its findings."""
 
 RETURN_INDICATORS: Final = {
     "default": CODES["informational"],
@@ -37,7 +37,7 @@ _HEADERS: Final = ("link", "location", "replay-nonce")
 
 
 class Finding(NamedTuple):
-    """One result: how bad it is, where, and what to do."""
+    """One result of a check: its severity, the endpoint concerned, and what to do."""
 
     status: Status
     endpoint: str
@@ -45,25 +45,25 @@ class Finding(NamedTuple):
 
 
 class Mount:
-    """What a mount says of itself. Each question is asked when a check needs it."""
+    """The PKI mount being checked. Each request is sent only when a check needs it."""
 
     def __init__(self, context: Context, path: str, now: datetime, config: HealthConfig) -> None:
         self.path, self.now, self.config = path.strip("/"), now, config
         self._context = context
 
     def read(self, path: str, *, is_list: bool = False) -> dict[str, Any]:
-        """The answer of a path below the mount; empty if there is nothing."""
+        """Read a path under the mount, or an absolute one with a leading slash. A 404 is not an error."""
         query = {"list": "true"} if is_list else None
         place = path.removeprefix("/") if path.startswith("/") else f"{self.path}/{path}"
         return self._context.call("", "GET", place, query=query, not_found_ok=True).data()
 
     def names(self, path: str) -> list[str]:
-        """The names of a list."""
+        """List the keys at a path."""
         return [str(name) for name in self.read(path, is_list=True).get("keys") or []]
 
 
 def _lasts(mount: Mount, path: str, what: str, ends: datetime, limits: dict[Status, timedelta]) -> Finding:
-    """A finding about something that ends."""
+    """Return the finding for an expiry time: the first status whose limit exceeds the remaining time, or ok."""
     left, day = ends - mount.now, f"{ends:%Y-%m-%d}"
     for status, limit in limits.items():
         if left < limit:

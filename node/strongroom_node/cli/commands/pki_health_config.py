@@ -24,7 +24,7 @@ DEFAULTS: Final[dict[str, dict[str, str | int]]] = {
     "enable_acme_issuance": {},
     "allow_acme_headers": {},
 }
-"""The checks that a file may name, with their parameters. A text is a duration."""
+"""The checks that a file may name, with their default parameters. A string is a duration."""
 
 PARENTS: Final = {
     "role_allows_glob_wildcards": "role_allows",
@@ -35,13 +35,13 @@ PARENTS: Final = {
 
 
 class HealthConfig(NamedTuple):
-    """The checked content of a configuration file, by check."""
+    """The validated contents of a configuration file, by check."""
 
     checks: dict[str, dict[str, Any]]
     is_default_disabled: bool = False
 
     def is_enabled(self, check: str) -> bool:
-        """Check whether a check runs. A part follows its parent unless the file names it."""
+        """Return whether a check runs. A subcheck follows its parent unless the file configures it."""
         default = self.is_enabled(PARENTS[check]) if check in PARENTS else not self.is_default_disabled
         return bool(self.checks.get(check, {}).get("enabled", default))
 

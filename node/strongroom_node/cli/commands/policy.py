@@ -15,7 +15,7 @@ from strongroom_node.client.texts import decode_document
 
 
 def _name(context: Context) -> str:
-    """The policy's name, in the lower case the server keeps it in."""
+    """Return the policy name in lowercase, as the server stores it, and report if it was converted."""
     given = context.arguments[0]
     name = given.lower()
     if name != given:

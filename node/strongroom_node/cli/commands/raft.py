@@ -27,7 +27,10 @@ CLUSTER_PORT: Final = (
 
 
 def _pem(context: Context, flag: str) -> str:
-    """A flag's PEM, or that of the file it names with "@". Raises UsageFailed, without the value: it may be a key."""
+    """Return a flag's PEM value, or the contents of the file that it names with "@".
+
+    Raises UsageFailed without quoting the value, which may be a private key.
+    """
     value = context.flags.text(flag)
     if value.startswith("@"):
         try:

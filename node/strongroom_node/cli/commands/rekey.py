@@ -1,4 +1,4 @@
-"""`operator rekey`: key holders make new unseal or recovery keys together."""
+"""`operator rekey`: generate new unseal or recovery keys with a threshold of the current ones."""
 
 from typing import Any, Final
 
@@ -57,7 +57,7 @@ the value, pass "-" as the argument to read from stdin. The raw error was:  {err
 
 
 def _kind(context: Context) -> str:
-    """The keys meant: those of the barrier, or the recovery keys of an automatic seal. Raises UsageFailed."""
+    """Return the kind of keys that `-target` selects: "unseal", or "recovery" with auto-unseal. Raises UsageFailed."""
     target = context.flags.text("target").strip().lower()
     if target in {"barrier", ""}:
         return "unseal"
@@ -138,7 +138,7 @@ def _update(context: Context, base: str) -> int:
 
 
 def _key_and_nonce(context: Context, current: str) -> tuple[str, str]:
-    """The nonce and the key. A key typed as an argument must come with the nonce it is meant for."""
+    """Return the nonce and the key share. A share passed as an argument requires an explicit `-nonce`."""
     nonce = context.flags.text("nonce")
     if context.arguments:
         key = context.streams.text_of(context.arguments[0].strip())

@@ -1,4 +1,4 @@
-"""`server`: parses the flags and hands them to the server's own package."""
+"""`server`: parse the flags and pass them to the `server` package."""
 
 import gc
 from collections.abc import Callable
@@ -15,11 +15,11 @@ from strongroom_node.config.options import DEV_LISTEN_ADDRESS, ServerOptions
 
 _DEV: Final = "Dev Options"
 _WITHOUT_EFFECT: Final = ("dev-cluster-json", "dev-ha", "dev-latency", "dev-plugin-dir", "experiment")
-"""Flags of Vault that are accepted, so that scripts go on working. `-dev-ha` is `-dev`."""
+"""Vault flags that are accepted but ignored, so that scripts keep working. `-dev-ha` acts as `-dev`."""
 
 
 def options_of(context: Context) -> ServerOptions:
-    """The flags as options. Raises UsageFailed for a server without any configuration."""
+    """Convert the flags to server options. Raises UsageFailed if the server has no configuration."""
     flags = context.flags
     paths = tuple(flags.many("config"))
     has_local = bool(variable(context.environment, "LOCAL_CONFIG"))
@@ -52,7 +52,7 @@ def _run(context: Context) -> int:
     for name in _WITHOUT_EFFECT:
         if context.flags.given(name):
             context.streams.note(f"WARNING! -{name} has no effect in this version.")
-    gc.disable()  # a fifth of the time of loading went into looking for garbage where none is; `tuning.settle` ends it
+    gc.disable()  # needless collections took a fifth of the load time; `tuning.settle` reenables them
     try:
         return int(_load()(options))
     finally:

@@ -43,7 +43,7 @@ def _path(context: Context, missing: str = "Output file name is required") -> st
 
 
 def _save(context: Context) -> int:
-    """Stream the snapshot beside its place, check it, and move it there once it is whole: half a backup is none."""
+    """Stream the snapshot to a temporary file and verify it before renaming, so that no backup is ever partial."""
     path = _path(context)
     partial = f"{path}.incomplete"
     try:
@@ -71,7 +71,7 @@ def _receive(context: Context, partial: str, progress: Progress) -> None:
         descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:
             _fill(descriptor, response, progress)
-        except BaseException:  # an interrupt, too: what nobody can use must not fill the disk
+        except BaseException:  # interrupts too: a partial file must not fill the disk
             os.unlink(partial)  # noqa: PTH108
             raise
 
@@ -90,7 +90,7 @@ def _fill(descriptor: int, response: HTTPResponse, progress: Progress) -> None:
 
 
 def _read(path: str, progress: Progress, counter: KeyCounter | None = None) -> Archive:
-    """Check a snapshot's file, and count its keys if there is a counter. Raises ArchiveBroken or OSError."""
+    """Verify a snapshot file, and count its keys if a counter is provided. Raises ArchiveBroken or OSError."""
     whole = os.path.getsize(path)  # noqa: PTH202
     with open(path, "rb") as file:  # noqa: PTH123
         take_state = counter.take if counter else lambda _chunk: None
@@ -134,7 +134,7 @@ def _restore(context: Context) -> int:
 
 
 def _inspect(context: Context) -> int:
-    """Show what a file holds, without a server."""
+    """Show the contents of a snapshot file. No server is needed."""
     path = _path(context, "Snapshot file name is required")
     counter = _create_counter(context)
     try:

@@ -1,4 +1,4 @@
-"""`ssh`: gets a signed key or a one-time password, and starts the machine's own `ssh` with it."""
+"""`ssh`: obtain a signed certificate or a one-time password, and run the local `ssh` with it."""
 
 import getpass
 import os
@@ -17,7 +17,7 @@ from strongroom_node.cli.streams import read_file
 from strongroom_node.client.request import Reply
 
 KEYS: Final = ("id_rsa", "id_ed25519", "id_ecdsa")
-"""In `~/.ssh`, in this order. The first is the one that Vault takes."""
+"""Default key files in `~/.ssh`, in order of preference. Vault uses only the first."""
 _EXTENSIONS: Final = ("agent-forwarding", "port-forwarding", "pty", "user-rc", "X11-forwarding")
 
 
@@ -40,7 +40,7 @@ def _mount(context: Context) -> str:
     return context.flags.text("mount-point").strip("/")
 
 
-# --- a certificate for a key of the user
+# --- CA mode: a certificate for the user's key
 
 
 def _with_certificate(context: Context, user: str, host: str, options: Sequence[str]) -> int:
@@ -74,7 +74,7 @@ def _with_certificate(context: Context, user: str, host: str, options: Sequence[
 
 
 def _key_files(context: Context) -> tuple[str, str]:
-    """The private and the public half: as given, else the first that there is of the usual ones."""
+    """Return the private and public key paths from the flags, or else those of the first default key that exists."""
     folder = os.path.join(context.environment.get("HOME", ""), ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
     paths = [os.path.join(folder, name) for name in KEYS]  # noqa: PTH118
     usual = next((path for path in paths if os.path.exists(f"{path}.pub")), paths[0])  # noqa: PTH110
@@ -89,7 +89,7 @@ def _write(folder: str, name: str, text: str) -> str:
     return path
 
 
-# --- a password that the host asks the server about
+# --- OTP mode: a one-time password that the host verifies with the server
 
 
 def _with_password(context: Context, user: str, host: str, options: Sequence[str]) -> int:
@@ -121,7 +121,7 @@ def _address(host: str) -> str:
 
 
 def _role_for(context: Context, address: str) -> str:
-    """The one role that reaches an address."""
+    """Return the only role that matches an IP address. Raises UsageFailed if there are none or several."""
     answer = context.call("Error looking for a role", "PUT", f"{_mount(context)}/lookup", {"ip": address}).data()
     roles = [str(name) for name in answer.get("roles") or ()]
     if len(roles) != 1:
@@ -132,7 +132,7 @@ def _role_for(context: Context, address: str) -> str:
 
 @contextmanager
 def _pipe(text: str) -> Iterator[int]:
-    """The end at which a program that is started reads a text: an argument would be seen by everybody."""
+    """Yield the read end of a pipe that passes a secret to a child process. Arguments would be visible to all users."""
     end, start = os.pipe()
     try:
         with open(start, "w", encoding="utf-8") as file:  # noqa: PTH123
@@ -142,7 +142,7 @@ def _pipe(text: str) -> Iterator[int]:
         os.close(end)
 
 
-# --- ssh itself
+# --- Running ssh
 
 
 def _hosts(known: str, strict: str) -> list[str]:
@@ -151,11 +151,11 @@ def _hosts(known: str, strict: str) -> list[str]:
 
 
 def _started(words: Sequence[str], files: tuple[int, ...] = ()) -> int:
-    """Run a program in this terminal; its exit code. An interrupt is for that program, which decides what it means."""
+    """Run a program in this terminal and return its exit code. Interrupts are left to that program to handle."""
     import subprocess
 
     try:
-        with subprocess.Popen(words, pass_fds=files) as child:  # noqa: S603  -- no shell; the user's own words
+        with subprocess.Popen(words, pass_fds=files) as child:  # noqa: S603  -- no shell; the user's own arguments
             while True:
                 try:
                     code = child.wait()

@@ -1,4 +1,4 @@
-"""`status`: seal and high availability."""
+"""`status`: seal and high availability status."""
 
 from typing import Final
 
@@ -52,7 +52,7 @@ _OMITTED_WHEN_EMPTY: Final = frozenset({"cluster_name", "cluster_id", *LEADER_KE
 
 
 def read_status(context: Context) -> Body:
-    """The seal's status with the leader's, keys in Vault's order. Raises CommandFailed with exit code 1."""
+    """Return the combined seal and leader status, in Vault's key order. Raises CommandFailed with exit code 1."""
     try:
         seal = context.call("Error checking seal status", "GET", "sys/seal-status").data()
         return join_status(seal, leader_status(context, is_sealed=bool(seal.get("sealed"))))
@@ -61,7 +61,7 @@ def read_status(context: Context) -> Body:
 
 
 def leader_status(context: Context, *, is_sealed: bool) -> Body:
-    """The rows about the cluster; a sealed node reports only whether there is one."""
+    """Read the leader status. A sealed node may reveal only whether HA is enabled."""
     try:
         return context.call("Error checking leader status", "GET", "sys/leader").data()
     except CommandFailed as error:
@@ -71,7 +71,7 @@ def leader_status(context: Context, *, is_sealed: bool) -> Body:
 
 
 def join_status(seal: Body, leader: Body) -> Body:
-    """One map of both answers."""
+    """Merge the seal status and the leader status into one dict."""
     joined = {key: seal[key] for key in (*SEAL_KEYS, *sorted(set(seal) - set(SEAL_KEYS))) if key in seal}
     joined.update({key: leader[key] for key in LEADER_KEYS if key in leader})
     joined.setdefault("ha_enabled", False)
@@ -80,7 +80,7 @@ def join_status(seal: Body, leader: Body) -> Body:
 
 
 def print_status(context: Context, status: Body) -> None:
-    """The table, or the map in the asked format."""
+    """Print the status as a table, or in the requested format."""
     if context.format == "table":
         context.streams.line(key_value(status_rows(status)))
     else:
@@ -88,7 +88,7 @@ def print_status(context: Context, status: Body) -> None:
 
 
 def status_rows(status: Body) -> list[tuple[str, str]]:
-    """The rows of the table."""
+    """Return the rows of the status table."""
 
     def cell(key: str) -> str:
         return plain(status.get(key, ""))
@@ -123,7 +123,7 @@ def status_rows(status: Body) -> list[tuple[str, str]]:
 
 
 def _trouble_rows(status: Body) -> list[tuple[str, str]]:
-    """Why the seal is not as usual."""
+    """Return the rows that report a seal migration or an unavailable seal."""
     rows = [("Seal Migration in Progress", "true")] if status.get("migration") else []
     if isinstance(unavailable := status.get("seal_unavailable"), dict):
         rows.append(("Seal Unavailable", plain(unavailable.get("reason", ""))))

@@ -45,7 +45,7 @@ def _renew(context: Context) -> int:
 
 
 def _check_revoke(context: Context) -> None:
-    """Refuse flags that contradict each other. Raises UsageFailed."""
+    """Raise UsageFailed if the flags and arguments of `token revoke` conflict."""
     flags, count = context.flags, len(context.arguments)
     mode, is_accessor = flags.text("mode"), flags.on("accessor")
     if flags.on("self") and count:

@@ -1,4 +1,4 @@
-"""`transit import` and `import-version`: hand in a key of one's own, wrapped so that only the server can read it."""
+"""`transit import` and `import-version`: import a key (BYOK), wrapped so that only the server can read it."""
 
 import base64
 import binascii
@@ -47,7 +47,7 @@ def _key(context: Context, given: str) -> bytes:
 
 
 def _wrapped(key: bytes, wrapping_key: str) -> str:
-    """An AES key of this moment under the server's RSA key (OAEP), then the caller's key under that (RFC 5649)."""
+    """Encrypt an ephemeral AES key with the server's RSA key (OAEP), and wrap `key` with the AES key (RFC 5649)."""
     from cryptography.hazmat.primitives import hashes, serialization
     from cryptography.hazmat.primitives.asymmetric import padding, rsa
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM

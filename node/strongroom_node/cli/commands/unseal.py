@@ -47,7 +47,7 @@ def _unseal(context: Context) -> int:
 
 
 def _hand_in(context: Context, body: Body) -> Body:
-    """Send a share, and explain on standard error what the answer leaves open."""
+    """Submit a key share, and explain ambiguous outcomes on standard error."""
     doing = "Error unsealing"
     before = 0 if context.client().is_dry else _progress(context, doing)
     try:
@@ -68,7 +68,7 @@ def _hand_in(context: Context, body: Body) -> Body:
 
 
 def _progress(context: Context, doing: str) -> int:
-    """The number of shares that the server has; 0 if it does not say."""
+    """Return the number of shares that the server has received, or 0 on an error response."""
     try:
         return int(context.call(doing, "GET", "sys/seal-status").data().get("progress") or 0)
     except CommandFailed as error:
