@@ -49,12 +49,12 @@ def read_archive(
     state_bytes = 0
     try:
         with gzip.GzipFile(fileobj=file, mode="rb") as plain:
-            while (header := _header(plain)) is not None:
+            while (header := _read_header(plain)) is not None:
                 name, size = header
                 if name in digests or name not in FILES or (name != _STATE and size > SMALL_BYTES_MAX):
                     raise ArchiveBroken(f"it holds a file that does not belong there: {name[:64]!r}")
                 digest, content = hashlib.sha256(), bytearray()
-                for chunk in _content(plain, size):
+                for chunk in _read_content(plain, size):
                     digest.update(chunk)
                     if name == _STATE:
                         take_state(chunk)
@@ -70,23 +70,23 @@ def read_archive(
                 pass
     except (EOFError, OSError, zlib.error) as error:
         raise ArchiveBroken(f"it is cut short or damaged: {error}") from error
-    return _checked(small, digests, state_bytes)
+    return _verify_archive(small, digests, state_bytes)
 
 
 def read_meta(file: BinaryIO) -> dict[str, Any]:
     """Read `meta.json` from the start of a snapshot, with lowercase keys. Return an empty dict on failure."""
     try:
         with gzip.GzipFile(fileobj=file, mode="rb") as plain:
-            header = _header(plain)
+            header = _read_header(plain)
             if header is None or header[0] != FILES[0] or header[1] > SMALL_BYTES_MAX:
                 return {}
-            meta = json.loads(b"".join(_content(plain, header[1])))
+            meta = json.loads(b"".join(_read_content(plain, header[1])))
     except (ArchiveBroken, EOFError, OSError, zlib.error, ValueError, RecursionError):
         return {}
     return {name.lower(): value for name, value in meta.items()} if isinstance(meta, dict) else {}
 
 
-def _checked(small: dict[str, bytes], digests: dict[str, str], state_bytes: int) -> Archive:
+def _verify_archive(small: dict[str, bytes], digests: dict[str, str], state_bytes: int) -> Archive:
     missing = [name for name in FILES[:3] if name not in digests]
     if missing:
         raise ArchiveBroken(f"it lacks {', '.join(missing)}")
@@ -104,18 +104,18 @@ def _checked(small: dict[str, bytes], digests: dict[str, str], state_bytes: int)
     return Archive(meta, state_bytes, "SHA256SUMS.sealed" in digests)
 
 
-def _header(plain: gzip.GzipFile) -> tuple[str, int] | None:
+def _read_header(plain: gzip.GzipFile) -> tuple[str, int] | None:
     """Read the next file's name and size, or None at the end. Raises ArchiveBroken for an invalid entry."""
     stated = None
     while True:
-        block = _exactly(plain, BLOCK_BYTES)
+        block = _read_exactly(plain, BLOCK_BYTES)
         if not any(block):
             return None
-        if _octal(block[148:156]) != sum(block[:148]) + sum(block[156:]) + 8 * ord(" "):
+        if _parse_octal(block[148:156]) != sum(block[:148]) + sum(block[156:]) + 8 * ord(" "):
             raise ArchiveBroken("it is no tar")
-        kind, size = block[156:157], _number(block[124:136])
+        kind, size = block[156:157], _parse_size(block[124:136])
         if kind in {b"x", b"g"} and size <= SMALL_BYTES_MAX:  # PAX header: Go writes sizes above 8 GiB here
-            found = _SIZE_RECORD.search(b"".join(_content(plain, size)))
+            found = _SIZE_RECORD.search(b"".join(_read_content(plain, size)))
             stated = int(found[1]) if found is not None else stated
         elif kind in {b"0", b"\x00"}:
             return block[:100].rstrip(b"\x00").decode("utf-8", "replace"), size if stated is None else stated
@@ -123,7 +123,7 @@ def _header(plain: gzip.GzipFile) -> tuple[str, int] | None:
             raise ArchiveBroken("it holds something else than files")
 
 
-def _content(plain: gzip.GzipFile, size: int) -> Any:
+def _read_content(plain: gzip.GzipFile, size: int) -> Any:
     """Yield the chunks of a file, then skip the padding of its last block."""
     missing = size
     while missing:
@@ -132,21 +132,21 @@ def _content(plain: gzip.GzipFile, size: int) -> Any:
             raise ArchiveBroken("it is cut short")
         missing -= len(chunk)
         yield chunk
-    _exactly(plain, -size % BLOCK_BYTES)
+    _read_exactly(plain, -size % BLOCK_BYTES)
 
 
-def _exactly(plain: gzip.GzipFile, size: int) -> bytes:
+def _read_exactly(plain: gzip.GzipFile, size: int) -> bytes:
     block = plain.read(size) if size else b""
     if len(block) != size:
         raise ArchiveBroken("it is cut short")
     return block
 
 
-def _number(field: bytes) -> int:
-    return int.from_bytes(field[1:], "big") if field[0] == 0x80 else _octal(field)
+def _parse_size(field: bytes) -> int:
+    return int.from_bytes(field[1:], "big") if field[0] == 0x80 else _parse_octal(field)
 
 
-def _octal(field: bytes) -> int:
+def _parse_octal(field: bytes) -> int:
     digits = field.strip(b" \x00")
     if not re.fullmatch(rb"[0-7]+", digits):
         raise ArchiveBroken("it is no tar")

@@ -32,12 +32,12 @@ def print_candidates(words: Sequence[str], environment: Mapping[str, str], strea
         line = line.encode()[: int(point)].decode("utf-8", "ignore")
     last = "" if line[-1:].isspace() else (line.split() or [""])[-1]
     own = words[1] if len(words) == 3 and last.endswith(words[1]) else last
-    for candidate in candidates(line) or _paths(line, environment, streams):
+    for candidate in candidates(line) or _complete_paths(line, environment, streams):
         streams.line(candidate.removeprefix(last[: len(last) - len(own)]))
     return OK
 
 
-def _split(line: str) -> tuple[list[str], str]:
+def _split_line(line: str) -> tuple[list[str], str]:
     """Split a line into the complete words after the program name, and the word being typed."""
     words = line.split()[1:]
     return words, "" if not words or line[-1:].isspace() else words.pop()
@@ -45,18 +45,18 @@ def _split(line: str) -> tuple[list[str], str]:
 
 def candidates(line: str) -> list[str]:
     """Return the subcommands, flags or flag values that can complete the line."""
-    words, last = _split(line)
+    words, last = _split_line(line)
     found = find([word for word in words if not word.startswith("-")])
     if not words or found.node is None:
-        return _matching(_names(COMMANDS), last) if not words else []
+        return _filter_by_prefix(_list_visible_names(COMMANDS), last) if not words else []
     if isinstance(found.node, Group):
-        return _matching(_names(found.node.children), last)
-    return _flag_candidates(load(found.node).all_flags(), words[-1], last)
+        return _filter_by_prefix(_list_visible_names(found.node.children), last)
+    return _complete_flags(load(found.node).all_flags(), words[-1], last)
 
 
-def _paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[str]:
+def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[str]:
     """Return the server paths or file names that can complete the line."""
-    words, last = _split(line)
+    words, last = _split_line(line)
     found = find(words)
     if not isinstance(found.node, Entry) or last.startswith("-"):
         return []
@@ -73,22 +73,24 @@ def _paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[
     return complete_path(context, last, is_key=found.name.startswith("kv "))
 
 
-def _flag_candidates(flags: tuple[Flag, ...], previous: str, last: str) -> list[str]:
+def _complete_flags(flags: tuple[Flag, ...], previous: str, last: str) -> list[str]:
     known = {f"-{name}": flag for flag in flags for name in (flag.name, *flag.aliases)}
     name, equals, begun = last.partition("=")
     if equals and name in known:
         return [f"{name}={choice}" for choice in known[name].choices if choice.startswith(begun)]
     before = known.get(previous)
     if before is not None and before.choices and before.kind not in {"bool", "*bool"}:
-        return _matching(list(before.choices), last)
-    return _matching([name for name, flag in known.items() if not flag.is_hidden], last) if last[:1] == "-" else []
+        return _filter_by_prefix(list(before.choices), last)
+    return (
+        _filter_by_prefix([name for name, flag in known.items() if not flag.is_hidden], last) if last[:1] == "-" else []
+    )
 
 
-def _names(nodes: Mapping[str, Node]) -> list[str]:
+def _list_visible_names(nodes: Mapping[str, Node]) -> list[str]:
     return [name for name, node in nodes.items() if not (isinstance(node, Entry) and node.is_hidden)]
 
 
-def _matching(names: list[str], begun: str) -> list[str]:
+def _filter_by_prefix(names: list[str], begun: str) -> list[str]:
     return sorted(name for name in names if name.startswith(begun))
 
 
@@ -105,8 +107,8 @@ def install(is_removal: bool, program: str, environment: Mapping[str, str], stre
     asks = f"-C {shlex.quote(path)} {program}"
     try:
         done = [
-            _edit(home / ".bashrc", f"complete {asks}", is_removal),
-            _edit(
+            _edit_startup_file(home / ".bashrc", f"complete {asks}", is_removal),
+            _edit_startup_file(
                 home / ".zshrc",
                 f"autoload -U +X bashcompinit && bashcompinit && complete -o nospace {asks}",
                 is_removal,
@@ -125,7 +127,7 @@ def install(is_removal: bool, program: str, environment: Mapping[str, str], stre
     return USAGE_ERROR
 
 
-def _edit(path: Path, line: str, is_removal: bool) -> bool:
+def _edit_startup_file(path: Path, line: str, is_removal: bool) -> bool:
     marked = f"{line} {_MARK}"
     try:
         text = path.read_bytes().decode("utf-8", "surrogateescape")

@@ -28,7 +28,7 @@ def parse_data(arguments: Sequence[str], streams: Streams) -> dict[str, Any]:
         try:
             if argument in reading[1:]:
                 raise ValueError("standard input can be read once only")  # noqa: TRY301  -- reported like the rest
-            _add(data, argument, streams)
+            _add_argument(data, argument, streams)
         except ValueError as error:
             raise UsageFailed(f'{_REFUSED}: invalid key/value pair "{argument}": {error}') from error
     return data
@@ -43,20 +43,20 @@ def parse_strings(arguments: Sequence[str], streams: Streams) -> dict[str, str]:
     return data
 
 
-def _add(data: dict[str, Any], argument: str, streams: Streams) -> None:
+def _add_argument(data: dict[str, Any], argument: str, streams: Streams) -> None:
     if argument == "-":
-        _merge(data, decode_document(streams.read_bytes(), STDIN))
+        _merge_json(data, decode_document(streams.read_bytes(), STDIN))
         return
     if argument.startswith("@"):
-        _merge(data, decode_document(_read(argument[1:]), argument[1:]))
+        _merge_json(data, decode_document(_read_input_file(argument[1:]), argument[1:]))
         return
     key, equals, value = argument.partition("=")
     if not equals:
         raise ValueError("format must be key=value")
     if value == "-":
-        value = _value(key, streams.read_bytes(), "", streams)
+        value = _decode_input_value(key, streams.read_bytes(), "", streams)
     elif value.startswith("@"):
-        value = _value(key, _read(value[1:]), value[1:], streams)
+        value = _decode_input_value(key, _read_input_file(value[1:]), value[1:], streams)
     elif value.startswith("\\@"):
         value = value[1:]
     if key not in data:
@@ -67,14 +67,14 @@ def _add(data: dict[str, Any], argument: str, streams: Streams) -> None:
         data[key] = [data[key], value]
 
 
-def _read(path: str) -> bytes:
+def _read_input_file(path: str) -> bytes:
     try:
         return read_file(path)
     except ValueError as error:
         raise ValueError(f"error reading file: {error}") from error
 
 
-def _value(key: str, content: bytes, path: str, streams: Streams) -> str:
+def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -> str:
     """Decode a value byte for byte, and warn about invisible characters. `path` is empty for standard input."""
     try:
         value = decode_value(content, path or STDIN)
@@ -96,7 +96,7 @@ def _value(key: str, content: bytes, path: str, streams: Streams) -> str:
     return value
 
 
-def _merge(data: dict[str, Any], text: str) -> None:
+def _merge_json(data: dict[str, Any], text: str) -> None:
     if not text.strip():
         raise ValueError("EOF")
     try:
@@ -104,13 +104,13 @@ def _merge(data: dict[str, Any], text: str) -> None:
     except RecursionError as error:
         raise ValueError(f"invalid character '{text.lstrip()[:1]}': the JSON is nested too deeply") from error
     except ValueError as error:
-        raise ValueError(_json_reason(text, error)) from error
+        raise ValueError(_describe_json_error(text, error)) from error
     if not isinstance(value, dict):
         raise ValueError("the JSON is not an object")  # noqa: TRY004  -- one error type for input
     data.update(value)
 
 
-def _json_reason(text: str, error: ValueError) -> str:
+def _describe_json_error(text: str, error: ValueError) -> str:
     """Describe a JSON error: in Go's wording if the input is not JSON at all, otherwise with line and column."""
     position = getattr(error, "pos", None)
     if position is None:

@@ -78,7 +78,7 @@ class Load:
         stopping = threading.Event()
         with ThreadPoolExecutor(THREADS_MAX + 1) as pool:
             self.start_time = time.monotonic()
-            scheduler = pool.submit(self._schedule, pool, stopping)
+            scheduler = pool.submit(self._schedule_requests, pool, stopping)
             try:
                 yield
             finally:
@@ -105,7 +105,7 @@ class Load:
                 show_progress(count, len(self.acknowledged))
         return result
 
-    def _schedule(self, pool: ThreadPoolExecutor, stopping: threading.Event) -> None:
+    def _schedule_requests(self, pool: ThreadPoolExecutor, stopping: threading.Event) -> None:
         for number, client in enumerate(itertools.cycle(self._clients)):
             pool.submit(self._write, client, f"key-{number}")
             if self.acknowledged:

@@ -23,7 +23,7 @@ def is_active_node(client: Client, active_node: str, api_addresses: Mapping[str,
         return False
     if client.settings.address.startswith("unix:"):
         return _reports_active(client)
-    (hosts, port), (node_hosts, node_port) = _resolve(client.settings.address), _resolve(own_address)
+    (hosts, port), (node_hosts, node_port) = _resolve_address(client.settings.address), _resolve_address(own_address)
     if port != node_port:
         return False
     is_local = any(ipaddress.ip_address(host).is_loopback for host in hosts)
@@ -59,7 +59,7 @@ def _reports_active(client: Client) -> bool:
     return bool(client.call("GET", "sys/leader").data().get("is_self"))
 
 
-def _resolve(address: str) -> tuple[set[str], int]:
+def _resolve_address(address: str) -> tuple[set[str], int]:
     """Resolve an address to its IP addresses and port; no addresses if the name is unknown."""
     try:
         url = urlsplit(address)

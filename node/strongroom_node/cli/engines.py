@@ -65,14 +65,14 @@ def misplaced_paths(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
         mount = mount_of(path, mounts)
         options = mounts[mount].get("options") if mount else None
         key = path[len(mount) :]
-        if isinstance(options, dict) and str(options.get("version")) == "2" and not _names_a_part(key):
+        if isinstance(options, dict) and str(options.get("version")) == "2" and not _can_match_kv_v2(key):
             yield (
                 f'path "{path}" matches nothing: {mount} is a K/V engine of version 2, which has values below '
                 f"{mount}data/ and lists below {mount}metadata/. Did you mean {mount}data/{key}?"
             )
 
 
-def _names_a_part(key: str) -> bool:
+def _can_match_kv_v2(key: str) -> bool:
     """Return whether a policy path, relative to a KV version 2 mount, can match anything."""
     first, slash, _ = key.partition("/")
     if not slash and first.endswith("*"):

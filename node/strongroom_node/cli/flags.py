@@ -111,7 +111,7 @@ def parse_flags(
     argument is an argument too.
     """
     known = {name: flag for flag in declared for name in (flag.name, *flag.aliases)}
-    values = {flag.name: _default(flag, environment) for flag in declared}
+    values = {flag.name: _resolve_default(flag, environment) for flag in declared}
     given: set[str] = set()
     arguments: list[str] = []
     unparsed: list[str] = []
@@ -132,7 +132,7 @@ def parse_flags(
         flag = known.get(name)
         if flag is None:
             if not arguments:
-                raise UsageFailed(_unknown(word, name))
+                raise UsageFailed(_describe_unknown_flag(word, name))
             arguments.append(word)
             unparsed.append(word)
             continue
@@ -143,27 +143,27 @@ def parse_flags(
                 raise UsageFailed(f"flag needs an argument: -{name}")
             text = words[position]
             position += 1
-        _set(values, flag, name, text, is_first=flag.name not in given)
+        _set_value(values, flag, name, text, is_first=flag.name not in given)
         given.add(flag.name)
     return Parsed(Flags(values, frozenset(given)), arguments, unparsed)
 
 
-def _unknown(word: str, name: str) -> str:
+def _describe_unknown_flag(word: str, name: str) -> str:
     if not name or name.startswith("-"):
         return f"bad flag syntax: {word}"
     return f"flag provided but not defined: -{name}"
 
 
-def _default(flag: Flag, environment: Mapping[str, str]) -> Any:
+def _resolve_default(flag: Flag, environment: Mapping[str, str]) -> Any:
     text = (variable(environment, flag.variable) if flag.variable else "") or flag.default
     if flag.kind == "strings":
         return [text] if text else []
     if flag.kind == "key=value":
         return {}
-    return _convert(flag, flag.name, text) if text else {"string": "", "bool": False}.get(flag.kind, 0)
+    return _convert_value(flag, flag.name, text) if text else {"string": "", "bool": False}.get(flag.kind, 0)
 
 
-def _set(values: dict[str, Any], flag: Flag, name: str, text: str, *, is_first: bool) -> None:
+def _set_value(values: dict[str, Any], flag: Flag, name: str, text: str, *, is_first: bool) -> None:
     if flag.kind == "strings":
         values[flag.name] = [text] if is_first else [*values[flag.name], text]
     elif flag.kind == "key=value":
@@ -172,10 +172,10 @@ def _set(values: dict[str, Any], flag: Flag, name: str, text: str, *, is_first: 
             raise UsageFailed(f'invalid value "{text}" for flag -{name}: missing = in KV pair: {text}')
         values[flag.name] = {key: value} if is_first else {**values[flag.name], key: value}
     else:
-        values[flag.name] = _convert(flag, name, text)
+        values[flag.name] = _convert_value(flag, name, text)
 
 
-def _convert(flag: Flag, name: str, text: str) -> Any:
+def _convert_value(flag: Flag, name: str, text: str) -> Any:
     match flag.kind:
         case "bool" | "*bool":
             if text in TRUE_WORDS or text in FALSE_WORDS:
@@ -184,7 +184,7 @@ def _convert(flag: Flag, name: str, text: str) -> Any:
                 f'invalid boolean value "{text}" for -{name}: strconv.ParseBool: parsing "{text}": invalid syntax',
             )
         case "int" | "uint":
-            return _integer(flag, name, text)
+            return _parse_integer(flag, name, text)
         case "duration":
             try:
                 return parse_duration(text)
@@ -194,7 +194,7 @@ def _convert(flag: Flag, name: str, text: str) -> Any:
             return text
 
 
-def _integer(flag: Flag, name: str, text: str) -> int:
+def _parse_integer(flag: Flag, name: str, text: str) -> int:
     function = "ParseInt" if flag.kind == "int" else "ParseUint"
     digits = text[1:] if flag.kind == "int" and text[:1] in {"-", "+"} else text
     if not digits.isascii() or not digits.isdigit():

@@ -24,8 +24,8 @@ def format_hcl(source: str) -> str:
     try:
         tree = parse(source)
         if tree.is_json:
-            return "\n".join(_json_lines(tree)) + "\n"
-        lines = _Printer(list(_tokens(source.removeprefix(_MARK)))).body(0)
+            return "\n".join(_format_json(tree)) + "\n"
+        lines = _Printer(list(_scan_tokens(source.removeprefix(_MARK)))).body(0)
         made = "\n".join(lines).strip("\n") + "\n" if lines else ""
         is_same = to_plain(parse(made)) == to_plain(tree)
     except HCLError as error:
@@ -35,7 +35,7 @@ def format_hcl(source: str) -> str:
     return made
 
 
-def _json_lines(value: Value, indent: str = "") -> list[str]:
+def _format_json(value: Value, indent: str = "") -> list[str]:
     """Format JSON with one item per line, preserving duplicate names."""
     if isinstance(value, Literal):
         return [write_json(value.value) if isinstance(value.value, str) else value.text]
@@ -49,7 +49,7 @@ def _json_lines(value: Value, indent: str = "") -> list[str]:
         return [opening + closing]
     lines = [opening]
     for index, (key, item) in enumerate(pairs):
-        first, *rest = _json_lines(item, inner)
+        first, *rest = _format_json(item, inner)
         lines += [f"{inner}{key}{first}", *rest]
         lines[-1] += "," if index < len(pairs) - 1 else ""
     return [*lines, indent + closing]
@@ -60,7 +60,7 @@ class _Token(NamedTuple):
     text: str
 
 
-def _tokens(text: str) -> Iterator[_Token]:
+def _scan_tokens(text: str) -> Iterator[_Token]:
     """Yield the lexer's tokens verbatim, along with the comments and newlines between them."""
     lexer = Lexer(text, Limits())
     text, at = lexer.source.text, 0
@@ -102,7 +102,7 @@ class _Lines:
 
     def comment(self, text: str) -> None:
         """Add a comment on its own lines."""
-        self._flush()
+        self._flush_attributes()
         if self._needs_gap:
             self.gap()
         first, *rest = text.split("\n")
@@ -111,7 +111,7 @@ class _Lines:
 
     def block(self, lines: list[str]) -> None:
         """Add a multiline item, set off by blank lines except from a comment directly above it."""
-        self._flush()
+        self._flush_attributes()
         if not self._follows_comment:
             self.gap()
         self._lines += lines
@@ -120,19 +120,19 @@ class _Lines:
 
     def gap(self) -> None:
         """Add a blank line, unless there already is one."""
-        self._flush()
+        self._flush_attributes()
         if self._lines and self._lines[-1]:
             self._lines.append("")
         self._needs_gap = self._follows_comment = False
 
     def finished(self) -> list[str]:
         """Return all lines, without trailing blank ones."""
-        self._flush()
+        self._flush_attributes()
         while self._lines and not self._lines[-1]:
             self._lines.pop()
         return self._lines
 
-    def _flush(self) -> None:
+    def _flush_attributes(self) -> None:
         width = max((len(item.key) for item in self._pending), default=0)
         self._lines += [f"{self._indent}{item.key.ljust(width)} = {item.value}{item.comment}" for item in self._pending]
         self._pending.clear()
@@ -142,7 +142,7 @@ class _Printer:
     """A printer that turns the tokens of valid HCL into formatted lines, from left to right."""
 
     def __init__(self, tokens: list[_Token]) -> None:
-        self._tokens = [*tokens, _Token("end", "")]
+        self._scan_tokens = [*tokens, _Token("end", "")]
         self._position = 0
         self._displaced: list[str] = []
         """Comments that cannot stay in their position; they move above their item."""
@@ -150,7 +150,7 @@ class _Printer:
     def body(self, depth: int) -> list[str]:
         """Format the items up to a closing brace or the end of the input."""
         lines = _Lines("  " * depth)
-        while (token := self._peek()).text not in {"}", ""}:
+        while (token := self._peek_token()).text not in {"}", ""}:
             newlines = self._skip_newlines()
             if newlines:
                 if newlines > 1:
@@ -160,7 +160,7 @@ class _Printer:
                 lines.comment(token.text)
             else:
                 before, self._displaced = self._displaced, []
-                item = self._item(depth)
+                item = self._format_item(depth)
                 for comment in self._displaced:
                     lines.comment(comment)
                 self._displaced = before
@@ -170,23 +170,23 @@ class _Printer:
                     lines.block(item)
         return lines.finished()
 
-    def _item(self, depth: int) -> _Attribute | list[str]:
+    def _format_item(self, depth: int) -> _Attribute | list[str]:
         keys: list[str] = []
         while (text := self._next()) not in {"{", "="}:
             keys.append(text)
         key = " ".join(keys)
         if text == "{":
-            first, *rest = self._block(depth)
+            first, *rest = self._format_block(depth)
             self._skip_comma()
             return [f"{'  ' * depth}{key} {first}", *rest]
         value = self._value(self._next(), depth)
         self._skip_comma()
-        comment = "" if value[0].startswith("<<") else self._trailing_comment()
+        comment = "" if value[0].startswith("<<") else self._take_trailing_comment()
         if len(value) == 1:
             return _Attribute(key, value[0], comment)
         return [f"{'  ' * depth}{key} = {value[0]}", *value[1:-1], value[-1] + comment]
 
-    def _block(self, depth: int) -> list[str]:
+    def _format_block(self, depth: int) -> list[str]:
         """Format a block whose opening brace has been consumed. The first line is not indented."""
         inner = self.body(depth + 1)
         self._position += 1
@@ -195,7 +195,7 @@ class _Printer:
     def _value(self, text: str, depth: int) -> list[str]:
         if text == "[":
             return self._list(depth)
-        return self._block(depth) if text == "{" else text.split("\n")
+        return self._format_block(depth) if text == "{" else text.split("\n")
 
     def _list(self, depth: int) -> list[str]:
         """Format a list on one line if it was written on one, otherwise with one item per line."""
@@ -203,7 +203,7 @@ class _Printer:
         is_long = False
         while True:
             is_long |= bool(self._skip_newlines())
-            token = self._peek()
+            token = self._peek_token()
             self._position += 1
             if token.text == "]":
                 break
@@ -222,13 +222,13 @@ class _Printer:
         body = [indent + line if index == 0 else line for item in items for index, line in enumerate(item)]
         return ["[", *body, "  " * depth + "]"]
 
-    def _peek(self) -> _Token:
-        return self._tokens[self._position]
+    def _peek_token(self) -> _Token:
+        return self._scan_tokens[self._position]
 
     def _next(self) -> str:
         """Return the next significant token. Skipped comments move above the item."""
         while True:
-            token = self._peek()
+            token = self._peek_token()
             self._position += 1
             if token.kind == "token":
                 return token.text
@@ -237,28 +237,28 @@ class _Printer:
 
     def _skip_newlines(self) -> int:
         start = self._position
-        while self._peek().kind == "newline":
+        while self._peek_token().kind == "newline":
             self._position += 1
         return self._position - start
 
     def _skip_comma(self) -> None:
         """Skip the optional comma between items, which may follow comments or be on another line."""
         start, displaced = self._position, len(self._displaced)
-        if self._next_is_comma():
+        if self._take_comma():
             return
         self._position = start
         del self._displaced[displaced:]
 
-    def _next_is_comma(self) -> bool:
-        while self._peek().kind in {"newline", "comment"}:
-            if self._peek().kind == "comment":
-                self._displaced.append(self._peek().text)
+    def _take_comma(self) -> bool:
+        while self._peek_token().kind in {"newline", "comment"}:
+            if self._peek_token().kind == "comment":
+                self._displaced.append(self._peek_token().text)
             self._position += 1
         self._position += 1
-        return self._tokens[self._position - 1].text == ","
+        return self._scan_tokens[self._position - 1].text == ","
 
-    def _trailing_comment(self) -> str:
-        token = self._peek()
+    def _take_trailing_comment(self) -> str:
+        token = self._peek_token()
         if token.kind != "comment" or "\n" in token.text:
             return ""
         self._position += 1

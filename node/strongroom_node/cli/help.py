@@ -18,9 +18,9 @@ def overview(program: str) -> str:
         (
             f"Usage: {program} <command> [args]",
             "\nCommon commands:",
-            _listing(common),
+            _format_listing(common),
             "\nOther commands:",
-            _listing(other),
+            _format_listing(other),
         ),
     )
 
@@ -32,7 +32,7 @@ def group_help(program: str, name: str, group: Group) -> str:
             f"Usage: {program} {name} <subcommand> [options] [args]\n",
             wrap(group.help, 2),
             "\nSubcommands:",
-            _listing(group.children),
+            _format_listing(group.children),
         ),
     )
 
@@ -48,21 +48,21 @@ def command_help(program: str, name: str, command: Command, flags: Sequence[Flag
     for section, members in sections.items():
         lines += ["", f"{section}:"]
         for flag in sorted(members):
-            lines += ["", f"  -{flag.name}{_value_hint(flag)}", wrap(_flag_text(flag), 6)]
+            lines += ["", f"  -{flag.name}{_format_value_hint(flag)}", wrap(_format_flag_help(flag), 6)]
     return "\n".join(lines)
 
 
-def _listing(nodes: Mapping[str, Node]) -> str:
+def _format_listing(nodes: Mapping[str, Node]) -> str:
     shown = {name: node for name, node in nodes.items() if not (isinstance(node, Entry) and node.is_hidden)}
     width = max(len(name) for name in shown)
     return "\n".join(f"    {name.ljust(width)}    {node.summary}" for name, node in shown.items())
 
 
-def _value_hint(flag: Flag) -> str:
+def _format_value_hint(flag: Flag) -> str:
     return "" if flag.kind == "bool" else f"=<{flag.kind.replace('strings', 'string')}>"
 
 
-def _flag_text(flag: Flag) -> str:
+def _format_flag_help(flag: Flag) -> str:
     text = _PLACEHOLDER_PREFIXES[flag.placeholder] + flag.help
     if flag.aliases:
         text += f" This is aliased as -{', -'.join(flag.aliases)}."

@@ -11,31 +11,35 @@ from strongroom_node.client.settings import Settings, check_header, settings_fro
 _SECTION: Final = "HTTP Options"
 
 
-def _http(name: str, help_text: str, variable: str = "", **more: object) -> Flag:
+def _declare_flag(name: str, help_text: str, variable: str = "", **more: object) -> Flag:
     if variable:
         help_text += f" The VAULT_{variable} environment variable gives a default."
     return Flag(name, help_text, section=_SECTION)._replace(**more)  # type: ignore[arg-type]  # fields of Flag
 
 
 HTTP_FLAGS: Final = (
-    _http("address", "The server's address; https://127.0.0.1:8200 unless given.", "ADDR"),
-    _http("agent-address", "The address of an agent, used instead of the server's.", "AGENT_ADDR"),
-    _http("ca-cert", "A PEM file with the CA certificate that signed the server's. Wins over -ca-path.", "CACERT"),
-    _http("ca-path", "A folder of PEM files with CA certificates.", "CAPATH"),
-    _http("client-cert", "A PEM file with a client certificate; needs -client-key.", "CLIENT_CERT"),
-    _http("client-key", "A PEM file with the client certificate's private key.", "CLIENT_KEY"),
-    _http("disable-redirects", "Do not follow a redirect.", "DISABLE_REDIRECTS", kind="bool"),
-    _http("header", "A key=value header to send with requests. May be repeated.", kind="key=value"),
-    _http("mfa", "Credentials for the X-Vault-MFA header. May be repeated.", "MFA", kind="strings"),
-    _http("namespace", "The namespace to work in. -ns is short for it.", "NAMESPACE", aliases=("ns",)),
-    _http("non-interactive", "Never ask for input.", kind="bool"),
-    _http("output-curl-string", "Print a curl command that does the request, and do nothing.", kind="bool"),
-    _http("output-policy", "Print the policy the request needs, and do nothing.", kind="bool"),
-    _http("policy-override", "Override a soft-mandatory Sentinel policy.", kind="bool"),
-    _http("tls-server-name", "The name to expect in the server's certificate.", "TLS_SERVER_NAME"),
-    _http("tls-skip-verify", "Do not check the server's certificate. Unsafe.", "SKIP_VERIFY", kind="bool"),
-    _http("unlock-key", "The key that opens a namespace's API lock."),
-    _http("wrap-ttl", 'Wrap the answer in a token that lives this long ("30s", "5m").', "WRAP_TTL", kind="string"),
+    _declare_flag("address", "The server's address; https://127.0.0.1:8200 unless given.", "ADDR"),
+    _declare_flag("agent-address", "The address of an agent, used instead of the server's.", "AGENT_ADDR"),
+    _declare_flag(
+        "ca-cert", "A PEM file with the CA certificate that signed the server's. Wins over -ca-path.", "CACERT"
+    ),
+    _declare_flag("ca-path", "A folder of PEM files with CA certificates.", "CAPATH"),
+    _declare_flag("client-cert", "A PEM file with a client certificate; needs -client-key.", "CLIENT_CERT"),
+    _declare_flag("client-key", "A PEM file with the client certificate's private key.", "CLIENT_KEY"),
+    _declare_flag("disable-redirects", "Do not follow a redirect.", "DISABLE_REDIRECTS", kind="bool"),
+    _declare_flag("header", "A key=value header to send with requests. May be repeated.", kind="key=value"),
+    _declare_flag("mfa", "Credentials for the X-Vault-MFA header. May be repeated.", "MFA", kind="strings"),
+    _declare_flag("namespace", "The namespace to work in. -ns is short for it.", "NAMESPACE", aliases=("ns",)),
+    _declare_flag("non-interactive", "Never ask for input.", kind="bool"),
+    _declare_flag("output-curl-string", "Print a curl command that does the request, and do nothing.", kind="bool"),
+    _declare_flag("output-policy", "Print the policy the request needs, and do nothing.", kind="bool"),
+    _declare_flag("policy-override", "Override a soft-mandatory Sentinel policy.", kind="bool"),
+    _declare_flag("tls-server-name", "The name to expect in the server's certificate.", "TLS_SERVER_NAME"),
+    _declare_flag("tls-skip-verify", "Do not check the server's certificate. Unsafe.", "SKIP_VERIFY", kind="bool"),
+    _declare_flag("unlock-key", "The key that opens a namespace's API lock."),
+    _declare_flag(
+        "wrap-ttl", 'Wrap the answer in a token that lives this long ("30s", "5m").', "WRAP_TTL", kind="string"
+    ),
 )
 
 _TEXTS: Final = {
@@ -62,10 +66,10 @@ def client_settings(flags: Flags, environment: Mapping[str, str]) -> Settings:
     if flags.given("disable-redirects"):
         settings = settings._replace(disable_redirects=flags.on("disable-redirects"))
     wrap_ttl = flags.text("wrap-ttl") if flags.given("wrap-ttl") else settings.wrap_ttl
-    return settings._replace(wrap_ttl=_wrap_ttl(wrap_ttl), headers=_headers(flags, settings))
+    return settings._replace(wrap_ttl=_normalize_wrap_ttl(wrap_ttl), headers=_build_headers(flags, settings))
 
 
-def _wrap_ttl(text: str) -> str:
+def _normalize_wrap_ttl(text: str) -> str:
     try:
         length = parse_duration(text) if text else 0
     except ValueError as error:
@@ -73,7 +77,7 @@ def _wrap_ttl(text: str) -> str:
     return format_duration(length) if length > 0 else ""
 
 
-def _headers(flags: Flags, settings: Settings) -> tuple[tuple[str, str], ...]:
+def _build_headers(flags: Flags, settings: Settings) -> tuple[tuple[str, str], ...]:
     headers = dict(settings.headers)
     if flags.given("mfa"):
         headers["X-Vault-MFA"] = ",".join(flags.many("mfa"))

@@ -26,7 +26,7 @@ def main() -> int:
     """Run with the process's arguments, environment and streams. The console script's entry point."""
     name = os.path.basename(sys.argv[0])  # noqa: PTH119  -- pathlib costs 5 ms at each start
     program = name if name in PROGRAMS else PROGRAM
-    streams = _standard_streams()
+    streams = _open_standard_streams()
     try:
         code = run(sys.argv[1:], os.environ, streams, program)
         streams.flush()
@@ -46,7 +46,7 @@ def main() -> int:
     return code
 
 
-def _standard_streams() -> Streams:
+def _open_standard_streams() -> Streams:
     """Return the process's streams. A closed one, as after `<&-` and in some daemons, is replaced by /dev/null."""
     for missing, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, missing) is None:
@@ -64,10 +64,10 @@ def run(words: Sequence[str], environment: Mapping[str, str], streams: Streams, 
 
         return print_candidates(words, environment, streams)
     if words and words[0].startswith("-"):
-        return _run_bare(words, environment, streams, program)
+        return _run_global_flags(words, environment, streams, program)
     found = find(words)
     if found.node is None:
-        return _unknown(found, streams, program)
+        return _report_unknown_command(found, streams, program)
     if isinstance(found.node, Group):
         return _run_group(found, found.node, streams, program)
     return _run_command(found, load(found.node), Setting(program, environment, streams))
@@ -84,7 +84,7 @@ class Setting:
         self.streams = streams
 
 
-def _run_bare(words: Sequence[str], environment: Mapping[str, str], streams: Streams, program: str) -> int:
+def _run_global_flags(words: Sequence[str], environment: Mapping[str, str], streams: Streams, program: str) -> int:
     """Handle flags that are not preceded by a command."""
     from strongroom_node.cli.help import overview
 
@@ -106,17 +106,17 @@ def _run_bare(words: Sequence[str], environment: Mapping[str, str], streams: Str
     return USAGE_ERROR
 
 
-def _unknown(found: Found, streams: Streams, program: str) -> int:
+def _report_unknown_command(found: Found, streams: Streams, program: str) -> int:
     from strongroom_node.cli.help import overview
     from strongroom_node.cli.tree import COMMANDS
 
     if found.rest:
-        _suggest(found.rest[0], meant(found.rest[0], COMMANDS), streams)
+        _suggest_commands(found.rest[0], meant(found.rest[0], COMMANDS), streams)
     streams.note(overview(program))
     return UNKNOWN_COMMAND
 
 
-def _suggest(word: str, names: Sequence[str], streams: Streams) -> None:
+def _suggest_commands(word: str, names: Sequence[str], streams: Streams) -> None:
     streams.note(f'Unknown command "{word}".' + (f" Did you mean {' or '.join(names)}?" if names else "") + "\n")
 
 
@@ -128,7 +128,7 @@ def _run_group(found: Found, group: Group, streams: Streams, program: str) -> in
         streams.line(text)
         return OK
     if found.rest:
-        _suggest(found.rest[0], meant(found.rest[0], group.children), streams)
+        _suggest_commands(found.rest[0], meant(found.rest[0], group.children), streams)
     streams.note(text)
     return USAGE_ERROR
 
@@ -153,16 +153,16 @@ def _run_command(found: Found, command: Command, setting: Setting) -> int:
                 f"The following arguments will not be parsed as flags: [{','.join(parsed.unparsed)}]",
             )
         context = Context(program, parsed.arguments, parsed.flags, streams, setting.environment)
-        _check(command, context)
+        _check_usage(command, context)
         return command.run(context)
     except DryRun as dry:
-        return _show(dry, parsed.flags.on("output-policy"), setting)
+        return _print_dry_run(dry, parsed.flags.on("output-policy"), setting)
     except CommandFailed as error:
         if str(error):
             streams.note(str(error))
         if error.status == 403:
-            _tell_what_is_missing(found.name, command, context)
-        elif way_out := _way_out(str(error), program, found.rest):
+            _explain_permission_denied(found.name, command, context)
+        elif way_out := _suggest_remedy(str(error), program, found.rest):
             streams.note(way_out)
         return error.code
     except ClientError as error:
@@ -170,7 +170,7 @@ def _run_command(found: Found, command: Command, setting: Setting) -> int:
         return 2
 
 
-def _tell_what_is_missing(name: str, command: Command, context: Context) -> None:
+def _explain_permission_denied(name: str, command: Command, context: Context) -> None:
     """After a 403, suggest logging in or show how to find the required policy."""
     program, note = context.program, context.streams.note
     if not context.token():
@@ -181,7 +181,7 @@ def _tell_what_is_missing(name: str, command: Command, context: Context) -> None
         note(f'If the token has ended, this fails, too: "{program} token lookup"')
 
 
-def _way_out(reason: str, program: str, words: Sequence[str]) -> str:
+def _suggest_remedy(reason: str, program: str, words: Sequence[str]) -> str:
     """Suggest the next step for a recognized error message, or return an empty string."""
     if "Vault is sealed" in reason:
         return f'\nTo open it: "{program} operator unseal". Why it does not open by itself: "{program} status"'
@@ -199,7 +199,7 @@ def _is_plain(word: str) -> bool:
     return word.isascii() and not any(character.isspace() for character in word)
 
 
-def _check(command: Command, context: Context) -> None:
+def _check_usage(command: Command, context: Context) -> None:
     flag = next((flag for flag in command.flags if flag.name == "format"), None)
     if flag is not None and context.format not in flag.choices:
         given = context.flags.text("format")
@@ -216,7 +216,7 @@ def _check(command: Command, context: Context) -> None:
         raise UsageFailed(f"Too many arguments (expected {command.expected()}, got {count})")
 
 
-def _show(dry: DryRun, is_policy: bool, setting: Setting) -> int:
+def _print_dry_run(dry: DryRun, is_policy: bool, setting: Setting) -> int:
     if is_policy:
         from strongroom_node.cli.output_policy import policy_for
 

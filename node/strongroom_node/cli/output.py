@@ -138,7 +138,7 @@ def secret_rows(secret: Secret) -> list[Row]:
     if secret.auth is not None:
         rows += auth_rows(secret.auth)
     if secret.wrap_info is not None:
-        rows += _wrap_rows(secret.wrap_info)
+        rows += _build_wrap_rows(secret.wrap_info)
     data = secret.data or {}
     for key in sorted(data):
         value = data[key]
@@ -150,7 +150,7 @@ def auth_rows(auth: Body) -> list[Row]:
     """Return the table rows of a token. A duration of zero means that it never expires."""
     requirement = auth.get("mfa_requirement")
     if isinstance(requirement, dict):
-        return _mfa_rows(requirement)
+        return _build_mfa_rows(requirement)
     length = auth.get("lease_duration") or 0
     rows = [
         ("token", str(auth.get("client_token") or "")),
@@ -167,7 +167,7 @@ def auth_rows(auth: Body) -> list[Row]:
     return rows
 
 
-def _mfa_rows(requirement: Body) -> list[Row]:
+def _build_mfa_rows(requirement: Body) -> list[Row]:
     rows = [("mfa_request_id", plain(requirement.get("mfa_request_id", "")))]
     constraints = requirement.get("mfa_constraints")
     for name, constraint in sorted((constraints if isinstance(constraints, dict) else {}).items()):
@@ -181,12 +181,12 @@ def _mfa_rows(requirement: Body) -> list[Row]:
     return rows
 
 
-def _wrap_rows(wrap_info: Body) -> list[Row]:
+def _build_wrap_rows(wrap_info: Body) -> list[Row]:
     rows = [
         ("wrapping_token:", str(wrap_info.get("token") or "")),
         ("wrapping_accessor:", str(wrap_info.get("accessor") or "")),
         ("wrapping_token_ttl:", human_seconds(wrap_info.get("ttl") or 0)),
-        ("wrapping_token_creation_time:", _go_time(str(wrap_info.get("creation_time") or ""))),
+        ("wrapping_token_creation_time:", _format_go_time(str(wrap_info.get("creation_time") or ""))),
         ("wrapping_token_creation_path:", str(wrap_info.get("creation_path") or "")),
     ]
     if wrap_info.get("wrapped_accessor"):
@@ -194,7 +194,7 @@ def _wrap_rows(wrap_info: Body) -> list[Row]:
     return rows
 
 
-def _go_time(text: str) -> str:
+def _format_go_time(text: str) -> str:
     """Format an RFC 3339 UTC timestamp as Go prints a time: "2026-11-23 19:34:08.99 +0000 UTC"."""
     if not text.endswith("Z"):
         return text

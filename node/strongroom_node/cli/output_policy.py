@@ -71,8 +71,8 @@ def policy_for(request: Request) -> str:
 
 def is_sudo_path(path: str) -> bool:
     """Return whether the path requires the sudo capability."""
-    return any(re.fullmatch(_pattern(template), path) for template in SUDO)
+    return any(re.fullmatch(_translate_template(template), path) for template in SUDO)
 
 
-def _pattern(template: str) -> str:
+def _translate_template(template: str) -> str:
     return re.escape(template).replace(r"\{\*\}", ".+").replace(r"\{\}", "[^/]+")

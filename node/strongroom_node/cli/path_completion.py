@@ -22,20 +22,22 @@ def complete_path(context: Context, begun: str, *, is_key: bool) -> list[str]:
 
     def inside(folder: str) -> set[str]:
         try:
-            return _inside(context, folder, is_key=is_key)
+            return _list_children(context, folder, is_key=is_key)
         except (CommandFailed, ClientError):
             return set()
 
-    return _complete(begun, inside)
+    return _complete_prefix(begun, inside)
 
 
 def complete_file(begun: str) -> list[str]:
     """Return the files and directories that start with `begun`; hidden ones only after a dot is typed."""
     shows_hidden = begun.rpartition("/")[2].startswith(".")
-    return _complete(begun, lambda folder: {name for name in _files(folder) if shows_hidden or name[0] != "."})
+    return _complete_prefix(
+        begun, lambda folder: {name for name in _list_files(folder) if shows_hidden or name[0] != "."}
+    )
 
 
-def _complete(begun: str, inside: Callable[[str], set[str]]) -> list[str]:
+def _complete_prefix(begun: str, inside: Callable[[str], set[str]]) -> list[str]:
     """Complete a prefix. Descend into a directory that is the only match, because shells append a space to one."""
     found = [begun]
     for _ in range(STEPS_MAX):
@@ -49,7 +51,7 @@ def _complete(begun: str, inside: Callable[[str], set[str]]) -> list[str]:
     return [] if found == [begun] else found
 
 
-def _files(folder: str) -> set[str]:
+def _list_files(folder: str) -> set[str]:
     try:
         with os.scandir(os.path.expanduser(folder) or ".") as entries:  # noqa: PTH111  -- pathlib raises without a home
             return {entry.name + ("/" if entry.is_dir() else "") for entry in entries}
@@ -57,20 +59,20 @@ def _files(folder: str) -> set[str]:
         return set()
 
 
-def _inside(context: Context, folder: str, *, is_key: bool) -> set[str]:
+def _list_children(context: Context, folder: str, *, is_key: bool) -> set[str]:
     """List the names under a path prefix. Those with children end in a slash."""
     mount = context.flags.text("mount").strip("/") if context.flags.has("mount") else ""
     if not folder and not mount:
-        return _mounts(context, is_key=is_key)
+        return _list_mounts(context, is_key=is_key)
     if not is_key:
-        return _listed(context, folder) | _declared(context, folder)
+        return _list_keys(context, folder) | _list_declared_paths(context, folder)
     place = f"{mount}/{folder}" if mount else folder
     found, version = mount_of(context, place.rstrip("/"))
     key = place.removeprefix(f"{found}/")
-    return _listed(context, f"{found}/metadata/{key}" if version == 2 else place)
+    return _list_keys(context, f"{found}/metadata/{key}" if version == 2 else place)
 
 
-def _mounts(context: Context, *, is_key: bool) -> set[str]:
+def _list_mounts(context: Context, *, is_key: bool) -> set[str]:
     data = context.call("", "GET", "sys/internal/ui/mounts").data()
     engines, methods = data.get("secret"), data.get("auth")
     names = {
@@ -81,20 +83,20 @@ def _mounts(context: Context, *, is_key: bool) -> set[str]:
     return names if is_key else names | {f"auth/{path}" for path in (methods if isinstance(methods, dict) else {})}
 
 
-def _listed(context: Context, folder: str) -> set[str]:
+def _list_keys(context: Context, folder: str) -> set[str]:
     keys = context.call("", "GET", folder, query={"list": "true"}, not_found_ok=True).data().get("keys")
     return {str(key) for key in keys} if isinstance(keys, list) else set()
 
 
-def _declared(context: Context, folder: str) -> set[str]:
+def _list_declared_paths(context: Context, folder: str) -> set[str]:
     """List the names under a prefix according to the engine's help: `sys/` has `mounts` and `policies/`."""
     text = str(context.call("", "GET", folder, query={"help": "1"}, not_found_ok=True).json().get("help") or "")
     typed = folder.rstrip("/").split("/")
     depth = 2 if typed[0] == "auth" else 1  # assumed mount depth; deeper mounts are completed only from their keys
-    return set(_next_words([pattern.split("/") for pattern in _PATTERN.findall(text)], typed[depth:]))
+    return set(_find_next_segments([pattern.split("/") for pattern in _PATTERN.findall(text)], typed[depth:]))
 
 
-def _next_words(patterns: Iterable[list[str]], typed: list[str]) -> Iterable[str]:
+def _find_next_segments(patterns: Iterable[list[str]], typed: list[str]) -> Iterable[str]:
     for parts in patterns:
         before, rest = parts[: len(typed)], parts[len(typed) :]
         if (

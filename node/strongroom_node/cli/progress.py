@@ -21,14 +21,14 @@ class Progress:
     def show(self, doing: str, done: int, whole: int = 0) -> None:
         """Show the number of bytes done, and the total `whole` if it is known."""
         of = f" of {readable(whole)}" if whole else ""
-        self._update(f"{doing}: {readable(done)}{of}")
+        self._update_line(f"{doing}: {readable(done)}{of}")
 
     def show_bar(self, phase: str, fraction: float) -> None:
         """Show a bar that is filled to a fraction between 0 and 1."""
         fraction = min(fraction, 1.0)
-        self._update(f"[{'#' * int(fraction * _BAR_WIDTH):.<{_BAR_WIDTH}}] {fraction:4.0%} {phase}")
+        self._update_line(f"[{'#' * int(fraction * _BAR_WIDTH):.<{_BAR_WIDTH}}] {fraction:4.0%} {phase}")
 
-    def _update(self, text: str) -> None:
+    def _update_line(self, text: str) -> None:
         now = self._clock()
         if self._is_shown and now - self._told >= INTERVAL_SECONDS:
             self._told = now

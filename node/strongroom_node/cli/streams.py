@@ -71,7 +71,7 @@ class Streams(NamedTuple):
 
     def read_bytes(self) -> bytes:
         """Read all of standard input. Raises UsageFailed if it exceeds INPUT_BYTES_MAX."""
-        return _whole(self.stdin, STDIN)
+        return _read_limited(self.stdin, STDIN)
 
     def read_all(self) -> str:
         """Read standard input as text, such as a policy, key or token. Raises UsageFailed if it cannot be decoded."""
@@ -100,12 +100,12 @@ def read_file(path: str) -> bytes:
     """Read a file named on the command line. Raises ValueError naming the file."""
     try:
         with open(path, "rb") as file:  # noqa: PTH123  -- pathlib costs 5 ms
-            return _whole(file, path)
+            return _read_limited(file, path)
     except OSError as error:
         raise ValueError(f"open {path}: {(error.strerror or '').lower()}") from error
 
 
-def _whole(file: BinaryIO, name: str) -> bytes:
+def _read_limited(file: BinaryIO, name: str) -> bytes:
     content = file.read(INPUT_BYTES_MAX + 1)
     if len(content) > INPUT_BYTES_MAX:
         raise UsageFailed(f"{name} is longer than {INPUT_BYTES_MAX} bytes")

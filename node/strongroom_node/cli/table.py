@@ -40,7 +40,7 @@ def fitted(header: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> 
     The last column is wrapped. If that is not enough, each row becomes a separate block.
     """
     whole = table(header, rows)
-    if _width(whole) <= width:
+    if _measure_width(whole) <= width:
         return whole
     before = [max(len(cell) for cell in column) for column in zip(*(row[:-1] for row in (header, *rows)), strict=True)]
     room = max(width - sum(before) - len(GAP) * len(before), 1)
@@ -49,12 +49,12 @@ def fitted(header: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> 
         first, *rest = wrap(last, 0, room).split("\n")
         lines += [[*others, first], *([*[BLANK] * len(others), line] for line in rest)]
     wrapped = table(header, lines).replace(BLANK, " ")
-    if room >= LAST_WIDTH_MIN and _width(wrapped) <= width:
+    if room >= LAST_WIDTH_MIN and _measure_width(wrapped) <= width:
         return wrapped
     return "\n\n".join(columns(list(zip(header, row, strict=True))) for row in rows)
 
 
-def _width(text: str) -> int:
+def _measure_width(text: str) -> int:
     return max(map(len, text.split("\n")))
 
 

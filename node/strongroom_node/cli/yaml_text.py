@@ -24,37 +24,37 @@ class _Dumper(yaml.SafeDumper):
         return True
 
 
-def _string(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
+def _represent_string(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     if "\n" in text:
         return dumper.represent_scalar(_TEXT, text, style="|")
-    return dumper.represent_scalar(_TEXT, text, style=None if _is_text_to_all(dumper, text) else '"')
+    return dumper.represent_scalar(_TEXT, text, style=None if _is_unambiguous_string(dumper, text) else '"')
 
 
-def _is_text_to_all(dumper: yaml.SafeDumper, text: str) -> bool:
+def _is_unambiguous_string(dumper: yaml.SafeDumper, text: str) -> bool:
     """Return whether all parsers read an unquoted word as a string.
 
     For example, y and n are booleans in YAML 1.1, and 6E7 is a number in YAML 1.2.
     """
     if text in {"y", "n", "Y", "N", ""} or _NUMBER.fullmatch(text.replace("_", "")):
         return False
-    return _tag(dumper, text) == _TEXT
+    return _resolve_tag(dumper, text) == _TEXT
 
 
-def _tag(dumper: yaml.SafeDumper, text: str) -> str:
+def _resolve_tag(dumper: yaml.SafeDumper, text: str) -> str:
     """Return the YAML 1.1 tag of an unquoted word."""
     return str(dumper.resolve(yaml.ScalarNode, text, (True, False)))  # type: ignore[no-untyped-call]  # a stub's gap
 
 
-def _number(dumper: yaml.SafeDumper, number: Number) -> yaml.ScalarNode:
+def _represent_number(dumper: yaml.SafeDumper, number: Number) -> yaml.ScalarNode:
     """Keep a number's notation if all parsers read it as a number; 1E5 is a string in YAML 1.1."""
-    if _tag(dumper, number.text) == _FLOAT:
+    if _resolve_tag(dumper, number.text) == _FLOAT:
         return dumper.represent_scalar(_FLOAT, number.text)
     return dumper.represent_float(float(number))
 
 
-_Dumper.add_representer(str, _string)
+_Dumper.add_representer(str, _represent_string)
 _Dumper.add_representer(type(None), lambda dumper, _: dumper.represent_scalar("tag:yaml.org,2002:null", "null"))
-_Dumper.add_representer(Number, _number)
+_Dumper.add_representer(Number, _represent_number)
 
 
 def dump(value: Any) -> str:

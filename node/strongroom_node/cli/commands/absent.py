@@ -16,12 +16,12 @@ _FLAGS: Final = (
 )
 
 
-def _agent(context: Context) -> int:
+def _reject_agent(context: Context) -> int:
     del context
     raise CommandFailed("The agent is not part of this version. Log in with the login command or the HTTP API.", 1)
 
 
-def _proxy(context: Context) -> int:
+def _reject_proxy(context: Context) -> int:
     del context
     raise CommandFailed("The proxy is not part of this version. Clients can talk to the server directly.", 1)
 
@@ -29,9 +29,9 @@ def _proxy(context: Context) -> int:
 AGENT: Final = Command(
     "[options]",
     "Is not part of this version.",
-    _agent,
+    _reject_agent,
     flags=_FLAGS,
     arguments_max=MANY,
     has_client=False,
 )
-PROXY: Final = AGENT._replace(run=_proxy)
+PROXY: Final = AGENT._replace(run=_reject_proxy)

@@ -13,7 +13,7 @@ from strongroom_node.cli.plain import plain
 DEVICE_KEYS: Final = ("type", "description", "options", "local", "path")
 
 
-def _enable(context: Context) -> int:
+def _enable_device(context: Context) -> int:
     if not context.arguments:
         raise UsageFailed(
             "Error enabling audit device: audit type missing. Valid types include 'file', 'socket' and 'syslog'.",
@@ -31,14 +31,14 @@ def _enable(context: Context) -> int:
     return OK
 
 
-def _disable(context: Context) -> int:
+def _disable_device(context: Context) -> int:
     path = context.arguments[0].strip("/") + "/"
     context.call("Error disabling audit device", "DELETE", f"sys/audit/{path}")
     context.streams.line(f"Success! Disabled audit device (if it was enabled) at: {path}")
     return OK
 
 
-def _list(context: Context) -> int:
+def _list_devices(context: Context) -> int:
     data = context.call("Error listing audits", "GET", "sys/audit").data()
     devices = {path: data[path] for path in sorted(data) if isinstance(data[path], dict) and "type" in data[path]}
     if context.format != "table":
@@ -78,7 +78,7 @@ ENABLE: Final = Command(
     """Enables an audit device.
 
     $ vault audit enable file file_path=/var/log/strongroom/audit.log""",
-    _enable,
+    _enable_device,
     flags=(
         Flag("description", "What the device is for."),
         Flag("local", "Neither replicate the device nor have replication remove it.", kind="bool"),
@@ -91,13 +91,13 @@ DISABLE: Final = Command(
     """Disables an audit device. Values hashed with its salt cannot be compared any more.
 
     $ vault audit disable file/""",
-    _disable,
+    _disable_device,
     arguments_min=1,
     arguments_max=1,
 )
 LIST: Final = Command(
     "[options]",
     "Lists the enabled audit devices.",
-    _list,
+    _list_devices,
     flags=(FORMAT, Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")),
 )

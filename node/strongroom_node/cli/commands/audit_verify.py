@@ -43,7 +43,7 @@ class _Lines:
         return f"{path}:{line - before}: "
 
 
-def _verify(context: Context) -> int:
+def _verify_log(context: Context) -> int:
     links: dict[str, dict[str, Any]] = {}
 
     def known_of(chain: str) -> dict[int, str]:
@@ -73,14 +73,14 @@ def _verify(context: Context) -> int:
     if rows:
         shown = [[str(value) for value in row.values()] for row in rows]
         context.streams.line(table(("Chain", "Node", "Device", "First", "Last", "Known To"), shown))
-    for text in [*faults, *_elsewhere(context, links)]:
+    for text in [*faults, *_report_other_chains(context, links)]:
         context.streams.note(text)
     if not faults:
         context.streams.line(f"\nSuccess! {report.records} records, none changed and none missing.")
     return SERVER_ERROR if faults else OK
 
 
-def _elsewhere(context: Context, links: dict[str, dict[str, Any]]) -> Iterator[str]:
+def _report_other_chains(context: Context, links: dict[str, dict[str, Any]]) -> Iterator[str]:
     """Report other chains of the same devices and nodes. A chain starts when a device is enabled or a spool is lost."""
     here = {(link["node"], link["device"]) for link in links.values()}
     reply = context.call(_DOING, "LIST", "sys/audit-chains", not_found_ok=True)
@@ -98,7 +98,7 @@ VERIFY: Final = Command(
 Give the files of one log in their order, the newest last; "-" is standard input. The log may begin anywhere, but it
 has to go on to now: of one that ends earlier (-archive) nobody can say that its end is whole. "Known To" is the last
 record that the cluster itself vouches for; nodes report theirs every five seconds.""",
-    _verify,
+    _verify_log,
     flags=(
         FORMAT,
         Flag("archive", "The files are an old part of the log.", kind="bool"),

@@ -8,7 +8,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, UsageFailed
 
 
-def _run(context: Context) -> int:
+def _run_auth_help(context: Context) -> int:
     name = context.arguments[0].strip("/")
     kind = name
     if name not in METHODS:
@@ -29,7 +29,7 @@ HELP: Final = Command(
     """Shows how to log in with a method, given its type or where it is mounted.
 
     $ vault auth help userpass""",
-    _run,
+    _run_auth_help,
     arguments_min=1,
     arguments_max=1,
 )

@@ -39,7 +39,7 @@ SERVER: Final = {
 CAMEL: Final = {"id": "ID"}
 
 
-def _read(context: Context, path: str) -> Body:
+def _read_data(context: Context, path: str) -> Body:
     """Return the response data, or an empty dict if the storage is not Raft."""
     try:
         return context.call("", "GET", path).data()
@@ -50,7 +50,7 @@ def _read(context: Context, path: str) -> Body:
 
 
 def _get_config(context: Context) -> int:
-    config = _read(context, CONFIG_PATH)
+    config = _read_data(context, CONFIG_PATH)
     if not config:
         return OK
     if context.format != "table":
@@ -74,21 +74,21 @@ def _set_config(context: Context) -> int:
     return print_secret(context, context.call("", "PUT", CONFIG_PATH, body).secret())
 
 
-def _state(context: Context) -> int:
-    state = _read(context, "sys/storage/raft/autopilot/state")
+def _show_state(context: Context) -> int:
+    state = _read_data(context, "sys/storage/raft/autopilot/state")
     if not state:
         return OK
     if context.format != "table":
-        return print_value(context, _renamed(state))
+        return print_value(context, _camelize_keys(state))
     lines = [
         f"{'Healthy:':<33}{plain(bool(state.get('healthy')))}",
         f"{'Failure Tolerance:':<33}{plain(state.get('failure_tolerance', 0))}",
         f"{'Leader:':<33}{plain(state.get('leader', ''))}",
         "Voters:",
-        *(f"   {voter}" for voter in _list(state.get("voters"))),
+        *(f"   {voter}" for voter in _coerce_strings(state.get("voters"))),
     ]
-    if _list(state.get("non_voters")):
-        lines += ["Non Voters:", *(f"   {voter}" for voter in _list(state["non_voters"]))]
+    if _coerce_strings(state.get("non_voters")):
+        lines += ["Non Voters:", *(f"   {voter}" for voter in _coerce_strings(state["non_voters"]))]
     lines.append("Servers:")
     servers = state.get("servers")
     for name, server in sorted((servers if isinstance(servers, dict) else {}).items()):
@@ -98,23 +98,23 @@ def _state(context: Context) -> int:
     return OK
 
 
-def _list(value: Any) -> list[str]:
+def _coerce_strings(value: Any) -> list[str]:
     return [str(item) for item in value] if isinstance(value, list) else []
 
 
-def _renamed(value: Any) -> Any:
+def _camelize_keys(value: Any) -> Any:
     """Convert the state's keys to the names in Vault's CLI, such as `FailureTolerance`. Server names are unchanged."""
     renamed: Body = {}
     for key, item in value.items():
         if key == "servers" and isinstance(item, dict):
-            renamed["Servers"] = {name: _renamed(server) for name, server in item.items()}
+            renamed["Servers"] = {name: _camelize_keys(server) for name, server in item.items()}
         else:
             renamed[CAMEL.get(key, key.title().replace("_", ""))] = item
     return renamed
 
 
 GET_CONFIG: Final = Command("[options]", "Shows how autopilot is set up.", _get_config, flags=(FORMAT, DR_TOKEN))
-STATE: Final = Command("[options]", "Shows how autopilot sees each server.", _state, flags=(FORMAT, DR_TOKEN))
+STATE: Final = Command("[options]", "Shows how autopilot sees each server.", _show_state, flags=(FORMAT, DR_TOKEN))
 SET_CONFIG: Final = Command(
     "[options]",
     "Changes how autopilot is set up; what is not given stays.",

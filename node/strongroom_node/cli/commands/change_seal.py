@@ -21,7 +21,7 @@ _COMPLETE: Final = (
 )
 
 
-def _run(context: Context) -> int:
+def _run_change_seal(context: Context) -> int:
     flags = context.flags
     skip_nodes = flags.many("skip-nodes")
     if skip_nodes and not flags.on("init"):
@@ -32,9 +32,9 @@ def _run(context: Context) -> int:
         return OK
     if flags.on("init"):
         body = {"skip_nodes": ",".join(skip_nodes)}
-        return _print(context, context.call("Error starting the seal change", "PUT", _INIT_PATH, body))
+        return _print_status(context, context.call("Error starting the seal change", "PUT", _INIT_PATH, body))
     response = context.call("Error reading the seal change status", "GET", _INIT_PATH)
-    return _print(context, response if flags.on("status") else _submit_key(context, response.data()))
+    return _print_status(context, response if flags.on("status") else _submit_key(context, response.data()))
 
 
 def _submit_key(context: Context, status: Body) -> Reply:
@@ -50,7 +50,7 @@ def _submit_key(context: Context, status: Body) -> Reply:
     return context.call("Error submitting the key", "PUT", "sys/seal-change/update", body)
 
 
-def _print(context: Context, response: Reply) -> int:
+def _print_status(context: Context, response: Reply) -> int:
     status = response.data()
     print_warnings(context, response.json().get("warnings"))
     if context.format != "table":
@@ -83,7 +83,7 @@ Then a threshold of key holders each submit a recovery key (an unseal key with t
 seal). It is prompted for unless it is an argument; "-" reads it from standard input.
 
     $ vault operator change-seal""",
-    _run,
+    _run_change_seal,
     flags=(
         FORMAT,
         Flag("cancel", "Cancel the seal change in progress.", kind="bool"),

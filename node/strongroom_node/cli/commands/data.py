@@ -25,7 +25,7 @@ def query_of(data: dict[str, Any]) -> dict[str, str | list[str]]:
     }
 
 
-def _read(context: Context) -> int:
+def _read_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     data = parse_data(context.arguments[1:], context.streams)
     reply = context.call(f"Error reading {path}", "GET", path, query=query_of(data), not_found_ok=True)
@@ -38,15 +38,15 @@ def _read(context: Context) -> int:
     return print_secret(context, secret)
 
 
-def _write(context: Context) -> int:
-    return _send(context, "PUT")
+def _write_path(context: Context) -> int:
+    return _send_data(context, "PUT")
 
 
-def _patch(context: Context) -> int:
-    return _send(context, "PATCH")
+def _patch_path(context: Context) -> int:
+    return _send_data(context, "PATCH")
 
 
-def _send(context: Context, method: str) -> int:
+def _send_data(context: Context, method: str) -> int:
     path = clean_path(context.arguments[0])
     if len(context.arguments) == 1 and not context.flags.on("force"):
         raise UsageFailed("Must supply data or use -force")
@@ -69,7 +69,7 @@ def written(context: Context, secret: Secret | None, path: str) -> int:
     return print_secret(context, secret)
 
 
-def _delete(context: Context) -> int:
+def _delete_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     data = parse_data(context.arguments[1:], context.streams)
     reply = context.call(f"Error deleting {path}", "DELETE", path, query=query_of(data))
@@ -87,7 +87,7 @@ def deleted(context: Context, secret: Secret | None, path: str) -> int:
     return OK
 
 
-def _list(context: Context) -> int:
+def _list_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     query: dict[str, str | list[str]] = {"list": "true"}
     if context.flags.text("after"):
@@ -102,7 +102,7 @@ def print_listing(context: Context, path: str, query: dict[str, str | list[str]]
     secret = context.call(f"Error listing {path}", "GET", path, query=query, not_found_ok=True).secret()
     if secret is not None and secret.wrap_info is not None:
         return print_secret(context, secret)
-    if secret is None or (_keys(secret) is None and not secret.warnings):
+    if secret is None or (_extract_keys(secret) is None and not secret.warnings):
         if context.format == "table":
             return nothing_found(context, path)
         context.streams.line("{}")
@@ -110,14 +110,14 @@ def print_listing(context: Context, path: str, query: dict[str, str | list[str]]
     return _print_keys(context, secret)
 
 
-def _keys(secret: Secret) -> list[Any] | None:
+def _extract_keys(secret: Secret) -> list[Any] | None:
     """Return the keys of a list response, or None for any other response."""
     keys = (secret.data or {}).get("keys")
     return keys if isinstance(keys, list) else None
 
 
 def _print_keys(context: Context, secret: Secret) -> int:
-    keys = _keys(secret)
+    keys = _extract_keys(secret)
     is_detailed = context.flags.has("detailed") and context.flags.on("detailed")
     if context.format != "table" and is_detailed:
         return print_value(context, secret.envelope())
@@ -126,11 +126,11 @@ def _print_keys(context: Context, secret: Secret) -> int:
         return print_value(context, keys)
     if keys is not None:
         info = (secret.data or {}).get("key_info") if is_detailed else None
-        context.streams.line(_listing([plain(key) for key in keys], info if isinstance(info, dict) else {}))
+        context.streams.line(_format_listing([plain(key) for key in keys], info if isinstance(info, dict) else {}))
     return OK
 
 
-def _listing(keys: list[str], info: dict[str, Any]) -> str:
+def _format_listing(keys: list[str], info: dict[str, Any]) -> str:
     """Format a table with a column of keys and one column for each field in `info`."""
     details = {key: value for key, value in info.items() if isinstance(value, dict)}
     names = sorted({name for value in details.values() for name in value})
@@ -138,7 +138,7 @@ def _listing(keys: list[str], info: dict[str, Any]) -> str:
     return table(["Keys", *names], rows)
 
 
-def _unwrap(context: Context) -> int:
+def _unwrap_response(context: Context) -> int:
     client = context.client()
     token = context.arguments[0] if context.arguments else ""
     if token and client.token:
@@ -154,7 +154,7 @@ def _unwrap(context: Context) -> int:
     if secret is None or reply.status == 404:
         context.streams.note("Could not find wrapped response")
         return SERVER_ERROR
-    if _keys(secret) is not None and not context.flags.text("field"):
+    if _extract_keys(secret) is not None and not context.flags.text("field"):
         return _print_keys(context, secret)  # the same output as "list"
     return print_secret(context, secret)
 
@@ -167,7 +167,7 @@ READ: Final = Command(
     """Reads what is at a path: a secret, credentials made on the spot, configuration.
 
     $ vault read secret/data/my-secret""",
-    _read,
+    _read_path,
     flags=(*OUTPUT, SNAPSHOT_ID),
     arguments_min=1,
     arguments_max=MANY,
@@ -183,7 +183,7 @@ and "-" alone are JSON objects. A backslash keeps a leading "@" as it is.
     $ vault write cubbyhole/notes text=hello
     $ vault write transit/keys/orders -f
     $ echo "$PASSWORD" | vault write auth/userpass/users/ann password=-""",
-    _write,
+    _write_path,
     flags=(*OUTPUT, FORCE),
     arguments_min=1,
     arguments_max=MANY,
@@ -193,14 +193,14 @@ PATCH: Final = WRITE._replace(
     help="""Changes only the named keys of the data at a path.
 
     $ vault patch pki/roles/web max_ttl=72h""",
-    run=_patch,
+    run=_patch_path,
 )
 DELETE: Final = Command(
     "[options] PATH",
     """Deletes what is at a path: a secret, a role, a key.
 
     $ vault delete cubbyhole/notes""",
-    _delete,
+    _delete_path,
     flags=OUTPUT,
     arguments_min=1,
     arguments_max=MANY,
@@ -212,7 +212,7 @@ LIST: Final = Command(
 
     $ vault list secret/metadata
     $ vault list -after=web-3 -limit=50 auth/approle/role""",
-    _list,
+    _list_path,
     flags=(
         FORMAT,
         DETAILED._replace(section="Output Options", variable="DETAILED"),
@@ -229,7 +229,7 @@ UNWRAP: Final = Command(
     """Opens a wrapped response: prints it as "read" would have. Without a token, opens the one in use.
 
     $ vault unwrap hvs.CAESIA...""",
-    _unwrap,
+    _unwrap_response,
     flags=OUTPUT,
     arguments_max=1,
 )

@@ -35,7 +35,7 @@ _ANY_STATE: Final = dict.fromkeys(("standbycode", "sealedcode", "uninitcode", "r
 _PROFILE_SECONDS_MAX: Final = 30.0
 
 
-def _run(context: Context) -> int:
+def _run_debug(context: Context) -> int:
     flags = context.flags
     targets = [name for text in flags.many("target") for name in text.split(",")] or list(TARGETS)
     unknown = sorted(set(targets) - set(TARGETS))
@@ -57,27 +57,27 @@ def _run(context: Context) -> int:
     client = context.client()
     refused: dict[str, str] = {}  # the error for each target that yielded no data
     if "log" in targets:
-        _beside(_follow_log, client, folder / "vault.log", flags.text("log-format"), refused)
-    profiling = _beside(_profile, client, folder, duration, refused) if "pprof" in targets else None
+        _start_thread(_follow_log, client, folder / "vault.log", flags.text("log-format"), refused)
+    profiling = _start_thread(_save_profiles, client, folder, duration, refused) if "pprof" in targets else None
     records: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in ASKED}
     try:
-        _collect(client, records, intervals, duration)
+        _poll_targets(client, records, intervals, duration)
     except KeyboardInterrupt:
         context.streams.note("Interrupted: the bundle gets what there is.")
     for name, answers in records.items():
         (folder / f"{name.replace('-', '_')}.json").write_text(json.dumps(answers, indent=2), encoding="utf-8")
         if answers and all("answer" not in answer for answer in answers):
-            refused[name] = _reason(answers[-1]["errors"])
+            refused[name] = _join_errors(answers[-1]["errors"])
     if profiling is not None:
         profiling.join()
     if is_packed:
-        _pack(folder, packed)
-    _tell_refused(context, {name: refused[name] for name in targets if name in refused})
+        _pack_bundle(folder, packed)
+    _warn_missing_targets(context, {name: refused[name] for name in targets if name in refused})
     context.streams.line(f"Success! Bundle written to: {packed if is_packed else folder}")
     return OK
 
 
-def _tell_refused(context: Context, refused: dict[str, str]) -> None:
+def _warn_missing_targets(context: Context, refused: dict[str, str]) -> None:
     """Warn about the targets missing from the bundle, grouped by error."""
     if refused:
         context.streams.note("WARNING! The bundle lacks what the server refused:\n")
@@ -86,12 +86,12 @@ def _tell_refused(context: Context, refused: dict[str, str]) -> None:
         context.streams.note(wrap(f"* {names}: {reason}", 2))
 
 
-def _reason(errors: Iterable[str]) -> str:
+def _join_errors(errors: Iterable[str]) -> str:
     """Join the server's error messages into one line."""
     return " ".join(" ".join(errors).split()).removeprefix("1 error occurred: * ") or "no reason was given"
 
 
-def _collect(
+def _poll_targets(
     client: Client, records: dict[str, list[dict[str, Any]]], intervals: dict[str, float], duration_seconds: float
 ) -> None:
     """Poll each target at its interval in seconds, and once more at the end.
@@ -104,14 +104,14 @@ def _collect(
         now = time.monotonic()
         for name, responses in records.items():
             if now >= min(due_times[name], end):
-                responses.append(_ask(client, ASKED[name], is_first=not any(records.values())))
+                responses.append(_query_target(client, ASKED[name], is_first=not any(records.values())))
                 due_times[name] = now + max(intervals[name], 1.0)
         if now >= end:
             return
         time.sleep(max(min([end, *due_times.values()]) - time.monotonic(), 0))
 
 
-def _ask(client: Client, path: str, *, is_first: bool) -> dict[str, Any]:
+def _query_target(client: Client, path: str, *, is_first: bool) -> dict[str, Any]:
     now = datetime.now(UTC).isoformat()
     try:
         query = _ANY_STATE if path == "sys/health" else None
@@ -124,7 +124,7 @@ def _ask(client: Client, path: str, *, is_first: bool) -> dict[str, Any]:
         return {"timestamp": now, "errors": [str(error)]}
 
 
-def _beside(work: Callable[..., None], *arguments: object) -> Thread:
+def _start_thread(work: Callable[..., None], *arguments: object) -> Thread:
     """Start a blocking call in a daemon thread. The log stream is endless, so its thread stops with the process."""
     thread = Thread(target=work, args=arguments, daemon=True)
     thread.start()
@@ -141,10 +141,10 @@ def _follow_log(client: Client, file: Path, style: str, refused: dict[str, str])
         except (ClientError, OSError) as error:
             log.write(f"{error}\n".encode())
             if isinstance(error, APIError):
-                refused["log"] = _reason(error.errors)
+                refused["log"] = _join_errors(error.errors)
 
 
-def _profile(client: Client, folder: Path, duration_seconds: float, refused: dict[str, str]) -> None:
+def _save_profiles(client: Client, folder: Path, duration_seconds: float, refused: dict[str, str]) -> None:
     """Save the server's goroutine, heap and CPU profiles."""
     seconds = int(min(max(duration_seconds, 1.0), _PROFILE_SECONDS_MAX))
     for name, query in (("goroutine", {}), ("heap", {}), ("profile", {"seconds": str(seconds)})):
@@ -152,11 +152,11 @@ def _profile(client: Client, folder: Path, duration_seconds: float, refused: dic
             content = client.call("GET", f"sys/pprof/{name}", query=query).body
         except ClientError as error:
             content = f"{error}\n".encode()
-            refused["pprof"] = _reason(error.errors if isinstance(error, APIError) else [str(error)])
+            refused["pprof"] = _join_errors(error.errors if isinstance(error, APIError) else [str(error)])
         (folder / f"{name}.prof").write_bytes(content)
 
 
-def _pack(folder: Path, packed: Path) -> None:
+def _pack_bundle(folder: Path, packed: Path) -> None:
     descriptor = os.open(packed, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "wb") as bundle, tarfile.open(fileobj=bundle, mode="w:gz") as archive:
         archive.add(folder, arcname=folder.name)
@@ -170,7 +170,7 @@ DEBUG: Final = Command(
     """Asks a server about itself every now and then, follows its log meanwhile, and writes all that to a bundle.
 
     $ vault debug -duration=10s -interval=2s""",
-    _run,
+    _run_debug,
     flags=(
         Flag("compress", "Pack the bundle.", kind="bool", default="true"),
         Flag("duration", "How long to ask.", kind="duration", default="2m"),

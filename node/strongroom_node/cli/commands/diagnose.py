@@ -16,7 +16,7 @@ NO_CONFIG: Final = 3
 INTERNAL: Final = 4
 
 
-def _run(context: Context) -> int:
+def _run_diagnose(context: Context) -> int:
     paths = context.flags.many("config")
     if not paths:
         raise CommandFailed("Must specify a configuration file using -config.", NO_CONFIG)
@@ -32,12 +32,12 @@ def _run(context: Context) -> int:
     if context.format != "table":
         print_value(context, [{name: getattr(each, name) for name in each.__slots__} for each in found])
     else:
-        _print(context, found)
+        _print_findings(context, found)
     worst = {each.status for each in found}
     return FAILURES if "failure" in worst else WARNINGS if "warning" in worst else OK
 
 
-def _print(context: Context, found: list[Any]) -> None:
+def _print_findings(context: Context, found: list[Any]) -> None:
     for each in found:
         context.streams.line(f"[ {each.status} ] {each.about}: {each.text}")
         if each.repair:
@@ -53,7 +53,7 @@ Run it as the user of the server.
     $ vault operator diagnose -config=/etc/vault/vault.hcl
 
 Exit codes: 0 fine, 1 something that has to be corrected, 2 warnings only, 3 no configuration given.""",
-    _run,
+    _run_diagnose,
     flags=(
         FORMAT,
         Flag("config", "A configuration file or folder. May be repeated.", kind="strings", variable="CONFIG_PATH"),

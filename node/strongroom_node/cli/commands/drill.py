@@ -67,7 +67,7 @@ The exit code is:
   - 2 - the plan was printed; add -yes to run it"""
 
 
-def _run(context: Context) -> int:
+def _run_drill(context: Context) -> int:
     request = _build_request(context)
     if context.flags.on("output-policy"):
         context.streams.line(POLICY)
@@ -126,9 +126,9 @@ def _plan_and_run(context: Context, client: Client, request: Body) -> int:
     context.streams.flush()
     drill = context.attempt("Error starting the drill", lambda: client.call("POST", PATH, request)).data()
     try:
-        report = _measure(context, clients, drill, plan["max_gap_seconds"])
+        report = _measure_failover(context, clients, drill, plan["max_gap_seconds"])
     finally:
-        _finish(context, clients[0], drill)
+        _remove_drill_mount(context, clients[0], drill)
     if is_table:
         context.streams.line(format_report(report))
     else:
@@ -176,7 +176,7 @@ def _format_plan(plan: Body) -> str:
     )
 
 
-def _measure(context: Context, clients: Sequence[Client], drill: Body, max_gap_seconds: float) -> Body:
+def _measure_failover(context: Context, clients: Sequence[Client], drill: Body, max_gap_seconds: float) -> Body:
     """Keep the cluster under load until the drill is over, verify the writes, and build the report."""
     load = Load(clients, drill["mount"])
     with Progress(context.streams.stderr) as progress:
@@ -198,7 +198,7 @@ def _wait_for_outcome(clients: Sequence[Client], drill: Body, load: Load, progre
         if not load.acknowledged and any(sample.failure == "403" for sample in load.writes):
             raise CommandFailed(f"Drill cancelled: the token cannot write to the mount. It needs:\n\n{POLICY}")
         if drill["state"] == "running":
-            drill = _poll(next(pollers), drill)
+            drill = _poll_drill(next(pollers), drill)
             settle_time = max(settle_time, now + SETTLE_SECONDS)
         elif drill["state"] == "aborted" or (now >= settle_time and load.has_recovered(resume_time)):
             break
@@ -206,7 +206,7 @@ def _wait_for_outcome(clients: Sequence[Client], drill: Body, load: Load, progre
     return drill
 
 
-def _poll(client: Client, drill: Body) -> Body:
+def _poll_drill(client: Client, drill: Body) -> Body:
     with suppress(ClientError):
         latest: Body | None = client.call("GET", PATH).data().get("latest")
         if latest and latest["id"] == drill["id"]:
@@ -214,7 +214,7 @@ def _poll(client: Client, drill: Body) -> Body:
     return drill
 
 
-def _finish(context: Context, client: Client, drill: Body) -> None:
+def _remove_drill_mount(context: Context, client: Client, drill: Body) -> None:
     """Remove the temporary mount, or report when the cluster will remove it."""
     try:
         client.call("DELETE", PATH)
@@ -229,7 +229,7 @@ def _finish(context: Context, client: Client, drill: Body) -> None:
 DRILL: Final = Command(
     "[options] KIND",
     HELP,
-    _run,
+    _run_drill,
     flags=(
         FORMAT,
         Flag("max-gap", "Fail if no read, or no write, succeeds for longer than this.", kind="duration", default="5s"),

@@ -46,37 +46,37 @@ command or you are executing outside of a terminal (tty). If you want to pipe
 the value, pass "-" as the argument to read from stdin. The raw error was:  {error}"""
 
 
-def _path(context: Context) -> str:
+def _select_path(context: Context) -> str:
     """Return the API path for the requested kind of token."""
     if context.flags.on("dr-token"):
         return "sys/replication/dr/secondary/generate-operation-token"
     return "sys/generate-recovery-token" if context.flags.on("recovery-token") else "sys/generate-root"
 
 
-def _run(context: Context) -> int:
+def _run_generate_root(context: Context) -> int:
     flags = context.flags
     if flags.on("generate-otp"):
         return _generate_otp(context)
     if flags.text("decode"):
-        return _decode(context)
+        return _print_decoded_token(context)
     if flags.on("cancel"):
-        context.call("Error canceling root token generation", "DELETE", f"{_path(context)}/attempt")
+        context.call("Error canceling root token generation", "DELETE", f"{_select_path(context)}/attempt")
         context.streams.line("Success! Root token generation canceled (if it was started)")
         return OK
     if flags.on("init"):
-        return _init(context)
+        return _start_attempt(context)
     if flags.on("status"):
-        return _print(context, _read(context))
-    return _update(context)
+        return _print_status(context, _read_attempt(context))
+    return _submit_share(context)
 
 
-def _read(context: Context) -> Body:
-    return context.call("Error getting root generation status", "GET", f"{_path(context)}/attempt").data()
+def _read_attempt(context: Context) -> Body:
+    return context.call("Error getting root generation status", "GET", f"{_select_path(context)}/attempt").data()
 
 
 def _generate_otp(context: Context) -> int:
     try:
-        length = int(_read(context).get("otp_length") or OTP_LENGTH_DEFAULT)
+        length = int(_read_attempt(context).get("otp_length") or OTP_LENGTH_DEFAULT)
     except CommandFailed:  # an OTP can be generated without a server
         length = OTP_LENGTH_DEFAULT
     alphabet = string.ascii_letters + string.digits
@@ -87,7 +87,7 @@ def _generate_otp(context: Context) -> int:
     return OK
 
 
-def _decode(context: Context) -> int:
+def _print_decoded_token(context: Context) -> int:
     encoded, otp = context.streams.text_of(context.flags.text("decode")), context.flags.text("otp")
     if not otp:
         raise UsageFailed("Missing otp: use -otp to supply it")
@@ -114,19 +114,19 @@ def decode_token(encoded: str, otp: str) -> str:
     return bytes(a ^ b for a, b in zip(hidden, key, strict=True)).decode("utf-8", "replace")
 
 
-def _init(context: Context) -> int:
+def _start_attempt(context: Context) -> int:
     flags = context.flags
     body: Body = {"otp": flags.text("otp")}
     if flags.text("pgp-key"):
         body = {"pgp_key": read_key("pgp-key", flags.text("pgp-key"))}
-    status = context.call("Error initializing root generation", "PUT", f"{_path(context)}/attempt", body).data()
+    status = context.call("Error initializing root generation", "PUT", f"{_select_path(context)}/attempt", body).data()
     if context.format == "table" and status.get("otp"):
         context.streams.note(wrap(OTP_MADE, 0))
-    return _print(context, status)
+    return _print_status(context, status)
 
 
-def _update(context: Context) -> int:
-    status = _read(context)
+def _submit_share(context: Context) -> int:
+    status = _read_attempt(context)
     if not status.get("started"):
         advice = wrap(NOT_STARTED.format(program=context.program).strip(), 0)
         length = status.get("otp_length") or OTP_LENGTH_DEFAULT
@@ -137,7 +137,9 @@ def _update(context: Context) -> int:
     if not nonce:
         raise UsageFailed("Missing nonce value: specify it with the -nonce flag")
     body = {"key": key, "nonce": nonce}
-    return _print(context, context.call("Error posting unseal key", "PUT", f"{_path(context)}/update", body).data())
+    return _print_status(
+        context, context.call("Error posting unseal key", "PUT", f"{_select_path(context)}/update", body).data()
+    )
 
 
 def read_share(context: Context, nonce: str) -> str:
@@ -153,7 +155,7 @@ def read_share(context: Context, nonce: str) -> str:
         raise UsageFailed(NO_TERMINAL.format(error=error)) from error
 
 
-def _print(context: Context, status: Body) -> int:
+def _print_status(context: Context, status: Body) -> int:
     if context.format != "table":
         return print_value(context, {key: status[key] for key in STATUS_KEYS if key in status})
     rows: list[tuple[str, str]] = [
@@ -162,12 +164,12 @@ def _print(context: Context, status: Body) -> int:
         ("Progress", f"{plain(status.get('progress', 0))}/{plain(status.get('required', 0))}"),
         ("Complete", plain(bool(status.get("complete")))),
     ]
-    rows += [(title, plain(status[key])) for key, title in _optional(status)]
+    rows += [(title, plain(status[key])) for key, title in _select_optional_rows(status)]
     context.streams.line(columns(rows))
     return OK
 
 
-def _optional(status: Body) -> list[tuple[str, str]]:
+def _select_optional_rows(status: Body) -> list[tuple[str, str]]:
     has_token = bool(status.get("encoded_token"))
     names: list[tuple[str, Any]] = [
         ("pgp_fingerprint", "PGP Fingerprint"),
@@ -198,7 +200,7 @@ GENERATE_ROOT: Final = Command(
     $ vault operator generate-root -init
     $ vault operator generate-root
     $ vault operator generate-root -decode=... -otp=...""",
-    _run,
+    _run_generate_root,
     flags=(FORMAT, *_OPTIONS),
     arguments_max=1,
 )

@@ -39,22 +39,22 @@ NO_ROOT_TOKEN: Final = (
 )
 
 
-def _run(context: Context) -> int:
+def _run_init(context: Context) -> int:
     if context.flags.on("status"):
-        return _status(context)
+        return _print_init_status(context)
     seal = context.call("", "GET", "sys/seal-status", is_certain=True).data()
     is_auto = bool(seal.get("recovery_seal"))
     body = request_body(context, is_auto=is_auto)
     response = context.call("Error initializing", "PUT", "sys/init", body).data()
-    shares = _shares(response, body, is_auto=is_auto)
-    code = print_once(context, lambda shown: _print(shown, shares))
-    print_warnings(context, _texts(response.get("warnings")))
+    shares = _build_result(response, body, is_auto=is_auto)
+    code = print_once(context, lambda shown: _print_keys(shown, shares))
+    print_warnings(context, _coerce_strings(response.get("warnings")))
     if not shares["root_token"]:
         raise CommandFailed(wrap(NO_ROOT_TOKEN.format(program=context.program), 0))
     return code
 
 
-def _print(context: Context, shares: Body) -> int:
+def _print_keys(context: Context, shares: Body) -> int:
     if context.format != "table":
         return print_value(context, shares)
     for index, key in enumerate(shares["unseal_keys_b64"], 1):
@@ -104,34 +104,34 @@ def request_body(context: Context, *, is_auto: bool) -> Body:
     return body
 
 
-def _shares(answer: Body, body: Body, *, is_auto: bool) -> Body:
-    keys = _texts(answer.get("keys_base64"))
-    recovery = _texts(answer.get("recovery_keys_base64"))
+def _build_result(answer: Body, body: Body, *, is_auto: bool) -> Body:
+    keys = _coerce_strings(answer.get("keys_base64"))
+    recovery = _coerce_strings(answer.get("recovery_keys_base64"))
     return {
         "unseal_keys_b64": keys,
-        "unseal_keys_hex": _texts(answer.get("keys")),
+        "unseal_keys_hex": _coerce_strings(answer.get("keys")),
         "unseal_shares": 1 if is_auto else body["secret_shares"],
         "unseal_threshold": 1 if is_auto else body["secret_threshold"],
         "recovery_keys_b64": recovery,
-        "recovery_keys_hex": _texts(answer.get("recovery_keys")) or [_hex(key) for key in recovery],
+        "recovery_keys_hex": _coerce_strings(answer.get("recovery_keys")) or [_convert_to_hex(key) for key in recovery],
         "recovery_keys_shares": body["recovery_shares"],
         "recovery_keys_threshold": body["recovery_threshold"],
         "root_token": str(answer.get("root_token") or ""),
     }
 
 
-def _texts(value: Any) -> list[str]:
+def _coerce_strings(value: Any) -> list[str]:
     return [str(item) for item in value] if isinstance(value, list) else []
 
 
-def _hex(text: str) -> str:
+def _convert_to_hex(text: str) -> str:
     try:
         return b64decode(text).hex()
     except ValueError:
         return ""
 
 
-def _status(context: Context) -> int:
+def _print_init_status(context: Context) -> int:
     is_initialized = bool(context.call("", "GET", "sys/init").data().get("initialized"))
     if context.format != "table":
         print_value(context, {"Initialized": is_initialized})
@@ -147,7 +147,7 @@ With an auto-unseal seal the shares are recovery keys.
 
     $ vault operator init
     $ vault operator init -key-shares=3 -key-threshold=2""",
-    _run,
+    _run_init,
     flags=(
         FORMAT,
         Flag(

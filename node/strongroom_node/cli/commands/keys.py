@@ -13,24 +13,24 @@ from strongroom_node.cli.table import columns
 from strongroom_node.client.secret import Body
 
 
-def _status(context: Context) -> Body:
+def _read_key_status(context: Context) -> Body:
     data = context.call("Error reading key status", "GET", "sys/key-status").data()
     return {key: data[key] for key in ("term", "install_time", "encryptions") if key in data}
 
 
-def _print(context: Context, status: Body) -> int:
+def _print_key_status(context: Context, status: Body) -> int:
     if context.format != "table":
         return print_value(context, status)
     rows = [
         ("Key Term", plain(status.get("term"))),
-        ("Install Time", _stamp(str(status.get("install_time") or ""))),
+        ("Install Time", _format_timestamp(str(status.get("install_time") or ""))),
         ("Encryption Count", plain(status.get("encryptions", 0))),
     ]
     context.streams.line(columns(rows))
     return OK
 
 
-def _stamp(text: str) -> str:
+def _format_timestamp(text: str) -> str:
     """Convert an RFC 3339 timestamp to Go's RFC 822 layout: "23 Nov 26 19:29 UTC"."""
     seconds, _, _ = text.partition(".")
     try:
@@ -40,24 +40,24 @@ def _stamp(text: str) -> str:
     return moment.strftime("%d %b %y %H:%M UTC")
 
 
-def _key_status(context: Context) -> int:
-    return _print(context, _status(context))
+def _show_key_status(context: Context) -> int:
+    return _print_key_status(context, _read_key_status(context))
 
 
-def _rotate(context: Context) -> int:
+def _rotate_key(context: Context) -> int:
     context.call("Error rotating key", "PUT", "sys/rotate")
-    status = _status(context)
+    status = _read_key_status(context)
     if context.format == "table":
         context.streams.line("Success! Rotated key\n")
-    return _print(context, status)
+    return _print_key_status(context, status)
 
 
 KEY_STATUS: Final = Command(
-    "[options]", "Shows the age and use of the key that encrypts data.", _key_status, flags=(FORMAT,)
+    "[options]", "Shows the age and use of the key that encrypts data.", _show_key_status, flags=(FORMAT,)
 )
 ROTATE: Final = Command(
     "[options]",
     "Makes a new key for everything written from now on. What is stored keeps its own; no one notices.",
-    _rotate,
+    _rotate_key,
     flags=(FORMAT,),
 )

@@ -45,7 +45,7 @@ def no_such_version(context: Context, kv: KVPath, version: int) -> int:
     return code
 
 
-def _get(context: Context) -> int:
+def _get_secret(context: Context) -> int:
     kv = resolve(context)
     version = context.flags.number("version")
     if version > 0:
@@ -92,7 +92,7 @@ def _print_versioned(context: Context, path: str, secret: Secret) -> int:
     return OK
 
 
-def _put(context: Context) -> int:
+def _put_secret(context: Context) -> int:
     if len(context.arguments) == 1:
         raise UsageFailed("Must supply data")
     data = parse_data(context.arguments[1:], context.streams)
@@ -114,11 +114,11 @@ def _write_version(context: Context, kv: KVPath, body: Body) -> int:
     try:
         reply = context.call(f"Error writing data to {path}", "PUT", path, body)
     except CommandFailed as error:
-        raise _with_version(context, kv, error) from error.__cause__
+        raise _add_current_version(context, kv, error) from error.__cause__
     return print_version(context, path, reply.secret())
 
 
-def _with_version(context: Context, kv: KVPath, error: CommandFailed) -> CommandFailed:
+def _add_current_version(context: Context, kv: KVPath, error: CommandFailed) -> CommandFailed:
     """Add the current version to a check-and-set error, if the token may read the metadata."""
     if "check-and-set parameter did not match" not in str(error):
         return error
@@ -142,7 +142,7 @@ def print_version(context: Context, path: str, secret: Secret | None) -> int:
     return OK
 
 
-def _patch(context: Context) -> int:
+def _patch_secret(context: Context) -> int:
     removals = context.flags.many("remove-data")
     if len(context.arguments) == 1 and not removals:
         raise UsageFailed("Must supply data")
@@ -156,10 +156,10 @@ def _patch(context: Context) -> int:
         raise CommandFailed(f"Unsupported method provided to -method flag: {method}")
     if method == "rw":
         return _read_then_write(context, kv, data)
-    return _merge(context, kv, data, is_only=method == "patch")
+    return _send_merge_patch(context, kv, data, is_only=method == "patch")
 
 
-def _merge(context: Context, kv: KVPath, data: Body, *, is_only: bool) -> int:
+def _send_merge_patch(context: Context, kv: KVPath, data: Body, *, is_only: bool) -> int:
     """Send an HTTP PATCH. On a 403 or 405, fall back to read-modify-write unless `is_only` is set."""
     path = kv.under("data")
     options = {"cas": context.flags.number("cas")} if context.flags.number("cas") > 0 else {}
@@ -170,7 +170,7 @@ def _merge(context: Context, kv: KVPath, data: Body, *, is_only: bool) -> int:
             return _read_then_write(context, kv, data)
         if error.found_nothing:
             return nothing_found(context, path)
-        raise _with_version(context, kv, error) from error.__cause__
+        raise _add_current_version(context, kv, error) from error.__cause__
     return print_version(context, path, reply.secret())
 
 
@@ -199,7 +199,7 @@ def _read_then_write(context: Context, kv: KVPath, data: Body) -> int:
     )
 
 
-def _list(context: Context) -> int:
+def _list_secrets(context: Context) -> int:
     if not context.arguments:
         if not context.flags.text("mount"):
             raise UsageFailed("Not enough arguments (expected 1, got 0)")
@@ -214,7 +214,7 @@ GET: Final = Command(
 
     $ vault kv get -mount=secret app
     $ vault kv get -mount=secret -version=2 app""",
-    _get,
+    _get_secret,
     flags=(*OUTPUT, MOUNT, Flag("version", "The version to read.", kind="int", section=_SECTION)),
     arguments_min=1,
     arguments_max=1,
@@ -226,7 +226,7 @@ PUT: Final = Command(
 
     $ vault kv put -mount=secret app user=ann password=@password.txt
     $ cat app.json | vault kv put -mount=secret app -""",
-    _put,
+    _put_secret,
     flags=(
         *OUTPUT,
         Flag(
@@ -249,7 +249,7 @@ PATCH: Final = Command(
 
     $ vault kv patch -mount=secret app password=new
     $ vault kv patch -mount=secret -remove-data=user app""",
-    _patch,
+    _patch_secret,
     flags=(
         *OUTPUT,
         Flag("cas", "Write only if this is the newest version.", kind="int", section=_SECTION),
@@ -272,7 +272,7 @@ LIST: Final = Command(
     """Lists the keys in a folder.
 
     $ vault kv list -mount=secret apps/""",
-    _list,
+    _list_secrets,
     flags=(FORMAT, MOUNT),
     arguments_max=1,
     completes="paths",

@@ -23,15 +23,15 @@ SETTINGS: Final = (
 )
 
 
-def _versioned(context: Context) -> KVPath:
+def _resolve_versioned_path(context: Context) -> KVPath:
     kv = resolve(context)
     if kv.version != 2:
         raise UsageFailed("Metadata not supported on KV Version 1")
     return kv
 
 
-def _get(context: Context) -> int:
-    path = _versioned(context).under("metadata")
+def _get_metadata(context: Context) -> int:
+    path = _resolve_versioned_path(context).under("metadata")
     secret = context.call(f"Error reading {path}", "GET", path, not_found_ok=True).secret()
     if secret is None or (secret.data is None and secret.wrap_info is None):
         return nothing_found(context, path)
@@ -59,7 +59,7 @@ def _format_authors(version: Body) -> Body:
     }
 
 
-def _settings(context: Context) -> Body:
+def _collect_settings(context: Context) -> Body:
     flags = context.flags
     body: Body = {}
     if flags.given("cas-required"):
@@ -73,15 +73,15 @@ def _settings(context: Context) -> Body:
     return body
 
 
-def _put(context: Context) -> int:
-    path = _versioned(context).under("metadata")
-    secret = context.call(f"Error writing data to {path}", "PUT", path, _settings(context)).secret()
+def _put_metadata(context: Context) -> int:
+    path = _resolve_versioned_path(context).under("metadata")
+    secret = context.call(f"Error writing data to {path}", "PUT", path, _collect_settings(context)).secret()
     return written(context, secret, path)
 
 
-def _patch(context: Context) -> int:
-    path = _versioned(context).under("metadata")
-    body = _settings(context)
+def _patch_metadata(context: Context) -> int:
+    path = _resolve_versioned_path(context).under("metadata")
+    body = _collect_settings(context)
     removals = context.flags.many("remove-custom-metadata")
     if removals:
         body["custom_metadata"] = {**body.get("custom_metadata", {}), **dict.fromkeys(removals)}
@@ -94,8 +94,8 @@ def _patch(context: Context) -> int:
     return written(context, reply.secret(), path)
 
 
-def _delete(context: Context) -> int:
-    path = _versioned(context).under("metadata")
+def _delete_metadata(context: Context) -> int:
+    path = _resolve_versioned_path(context).under("metadata")
     return deleted(context, context.call(f"Error deleting {path}", "DELETE", path).secret(), path)
 
 
@@ -104,7 +104,7 @@ GET: Final = Command(
     """Prints a key's metadata and that of each version.
 
     $ vault kv metadata get -mount=secret app""",
-    _get,
+    _get_metadata,
     flags=(FORMAT, MOUNT),
     arguments_min=1,
     arguments_max=1,
@@ -115,7 +115,7 @@ PUT: Final = Command(
     """Sets a key's limits and notes; makes an empty key where there is none.
 
     $ vault kv metadata put -mount=secret -max-versions=5 -custom-metadata=owner=ann app""",
-    _put,
+    _put_metadata,
     flags=(FORMAT, *SETTINGS, MOUNT),
     arguments_min=1,
     arguments_max=1,
@@ -126,7 +126,7 @@ PATCH: Final = Command(
     """Changes the given settings of a key and keeps the others.
 
     $ vault kv metadata patch -mount=secret -remove-custom-metadata=owner app""",
-    _patch,
+    _patch_metadata,
     flags=(
         FORMAT,
         *SETTINGS,
@@ -142,7 +142,7 @@ DELETE: Final = Command(
     """Deletes a key with all its versions and its metadata.
 
     $ vault kv metadata delete -mount=secret app""",
-    _delete,
+    _delete_metadata,
     flags=(MOUNT,),
     arguments_min=1,
     arguments_max=1,

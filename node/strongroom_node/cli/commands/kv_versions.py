@@ -20,15 +20,15 @@ VERSIONS: Final = Flag(
 )
 
 
-def _versions(context: Context) -> list[str]:
+def _parse_versions(context: Context) -> list[str]:
     """Return the version numbers from all `-versions` flags."""
     numbers = [number.strip() for text in context.flags.many("versions") for number in text.split(",")]
     return [number for number in numbers if number]
 
 
-def _delete(context: Context) -> int:
+def _delete_versions(context: Context) -> int:
     kv = resolve(context)
-    versions = _versions(context)
+    versions = _parse_versions(context)
     if versions:
         kv.refuse_versions("versions")
         path = kv.under("delete")
@@ -39,16 +39,16 @@ def _delete(context: Context) -> int:
     return deleted(context, reply.secret(), path)
 
 
-def _undelete(context: Context) -> int:
-    return _mark(context, "undelete", "Undelete")
+def _undelete_versions(context: Context) -> int:
+    return _update_versions(context, "undelete", "Undelete")
 
 
-def _destroy(context: Context) -> int:
-    return _mark(context, "destroy", "Destroy")
+def _destroy_versions(context: Context) -> int:
+    return _update_versions(context, "destroy", "Destroy")
 
 
-def _mark(context: Context, verb: str, title: str) -> int:
-    versions = _versions(context)
+def _update_versions(context: Context, verb: str, title: str) -> int:
+    versions = _parse_versions(context)
     if not versions:
         raise UsageFailed(f'No versions provided, use the "-versions" flag to specify the version to {verb}.')
     kv = resolve(context)
@@ -59,7 +59,7 @@ def _mark(context: Context, verb: str, title: str) -> int:
     return written(context, secret, path)
 
 
-def _rollback(context: Context) -> int:
+def _roll_back_secret(context: Context) -> int:
     version = context.flags.number("version")
     if not context.flags.given("version"):
         raise UsageFailed("Version flag must be specified")
@@ -105,7 +105,7 @@ DELETE: Final = Command(
 
     $ vault kv delete -mount=secret app
     $ vault kv delete -mount=secret -versions=1,2 app""",
-    _delete,
+    _delete_versions,
     flags=(*OUTPUT, MOUNT, VERSIONS),
     arguments_min=1,
     arguments_max=1,
@@ -116,7 +116,7 @@ UNDELETE: Final = Command(
     """Brings deleted versions of a key back.
 
     $ vault kv undelete -mount=secret -versions=2 app""",
-    _undelete,
+    _undelete_versions,
     flags=(FORMAT, MOUNT, VERSIONS),
     arguments_min=1,
     arguments_max=1,
@@ -126,14 +126,14 @@ DESTROY: Final = UNDELETE._replace(
     help="""Removes versions of a key for good.
 
     $ vault kv destroy -mount=secret -versions=2 app""",
-    run=_destroy,
+    run=_destroy_versions,
 )
 ROLLBACK: Final = Command(
     "[options] KEY",
     """Writes an earlier version's data as a new version.
 
     $ vault kv rollback -mount=secret -version=2 app""",
-    _rollback,
+    _roll_back_secret,
     flags=(FORMAT, MOUNT, Flag("version", "The version to go back to.", kind="int", section="Common Options")),
     arguments_min=1,
     arguments_max=1,

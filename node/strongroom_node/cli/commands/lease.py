@@ -10,21 +10,21 @@ from strongroom_node.cli.output import print_secret
 from strongroom_node.client.durations import SECOND
 
 
-def _lease_id(context: Context) -> str:
+def _require_lease_id(context: Context) -> str:
     if not context.arguments:
         raise UsageFailed("Missing ID!")
     return context.arguments[0]
 
 
-def _lookup(context: Context) -> int:
-    lease = _lease_id(context)
+def _look_up_lease(context: Context) -> int:
+    lease = _require_lease_id(context)
     reply = context.call(f"error looking up lease id {lease}", "PUT", "sys/leases/lookup", {"lease_id": lease})
     return print_secret(context, reply.secret())
 
 
-def _renew(context: Context) -> int:
+def _renew_lease(context: Context) -> int:
     # The two-argument form predates Vault 0.9.2: the second argument is the increment in seconds.
-    lease, increment = _lease_id(context), context.flags.number("increment") // SECOND
+    lease, increment = _require_lease_id(context), context.flags.number("increment") // SECOND
     if len(context.arguments) == 2:
         if not context.arguments[1].isdigit():
             raise UsageFailed(f"Invalid increment: {context.arguments[1]}")
@@ -33,7 +33,7 @@ def _renew(context: Context) -> int:
     return print_secret(context, context.call(f"Error renewing {lease}", "PUT", "sys/leases/renew", body).secret())
 
 
-def _revoke(context: Context) -> int:
+def _revoke_lease(context: Context) -> int:
     flags = context.flags
     lease = context.arguments[0]
     is_prefix, is_forced, is_sync = flags.on("prefix"), flags.on("force"), flags.on("sync")
@@ -62,7 +62,7 @@ LOOKUP: Final = Command(
     """Shows when a lease was made and when it ends.
 
     $ vault lease lookup database/creds/readonly/2f6a614c...""",
-    _lookup,
+    _look_up_lease,
     flags=(FORMAT,),
     arguments_max=1,
 )
@@ -71,7 +71,7 @@ RENEW: Final = Command(
     """Extends a lease, so that its secret can be used for longer.
 
     $ vault lease renew -increment=1h database/creds/readonly/2f6a614c...""",
-    _renew,
+    _renew_lease,
     flags=(FORMAT, Flag("increment", "The time to ask for, from now.", kind="duration", aliases=("i",))),
     arguments_max=2,
 )
@@ -81,7 +81,7 @@ REVOKE: Final = Command(
 
     $ vault lease revoke database/creds/readonly/2f6a614c...
     $ vault lease revoke -prefix database/creds""",
-    _revoke,
+    _revoke_lease,
     flags=(
         Flag(
             "force",

@@ -38,20 +38,20 @@ DONE: Final = (
 DONE_NOT_STORED: Final = "Success! You are now authenticated. The token information is displayed below."
 
 
-def _run(context: Context) -> int:
+def _run_login(context: Context) -> int:
     flags = context.flags
     method = flags.text("method")
     run = METHODS.get(method)
     if run is None:
         raise UsageFailed(wrap(UNKNOWN_METHOD.format(method=method, program=context.program), 0))
     client = context.client()
-    credentials = _credentials(context, method)
+    credentials = _parse_credentials(context, method)
     is_token_only = flags.on("token-only")
     is_stored = not (flags.on("no-store") or is_token_only)
     try:
         secret = run.authenticate(client, credentials)
         if secret is not None and secret.wrap_info is not None and is_stored:
-            secret = _opened(client, secret)
+            secret = _unwrap_login(client, secret)
         if secret is not None:
             secret = login_mfa.finish(context, client, secret, credentials.ask)
     except DryRun:
@@ -62,8 +62,8 @@ def _run(context: Context) -> int:
         raise CommandFailed("Vault returned a token, but no further information is known about it.", SERVER_ERROR)
     if login_mfa.is_unfinished(secret):
         return print_secret(context, secret)
-    if is_stored and not _store(context, secret):
-        _print(context, secret, is_token_only=False, is_stored=None)
+    if is_stored and not _store_token(context, secret):
+        _print_login(context, secret, is_token_only=False, is_stored=None)
         return SERVER_ERROR
     if (
         not is_stored
@@ -71,10 +71,10 @@ def _run(context: Context) -> int:
         and not (is_token_only or flags.text("field") or context.format != "table")
     ):
         context.streams.note(wrap(NOT_STORED, 0) + "\n")
-    return _print(context, secret, is_token_only=is_token_only, is_stored=is_stored)
+    return _print_login(context, secret, is_token_only=is_token_only, is_stored=is_stored)
 
 
-def _credentials(context: Context, method: str) -> Credentials:
+def _parse_credentials(context: Context, method: str) -> Credentials:
     arguments = list(context.arguments)
     if method == "token" and arguments[:1] in (["-"], ["token=-"]):
         arguments[0] = f"token={context.streams.read_all().strip()}"
@@ -92,13 +92,13 @@ def _credentials(context: Context, method: str) -> Credentials:
     )
 
 
-def _opened(client: Client, secret: Secret) -> Secret | None:
+def _unwrap_login(client: Client, secret: Secret) -> Secret | None:
     """Unwrap a wrapped login response, so that the client token can be stored."""
     token = str((secret.wrap_info or {}).get("token") or "")
     return client.with_token(token).call("PUT", "sys/wrapping/unwrap").secret()
 
 
-def _store(context: Context, secret: Secret) -> bool:
+def _store_token(context: Context, secret: Secret) -> bool:
     """Store the token with the token helper. On failure, print the error and return False."""
     token = str((secret.auth or {}).get("client_token") or "")
     if not token:
@@ -114,7 +114,7 @@ def _store(context: Context, secret: Secret) -> bool:
     return True
 
 
-def _print(context: Context, secret: Secret, *, is_token_only: bool, is_stored: bool | None) -> int:
+def _print_login(context: Context, secret: Secret, *, is_token_only: bool, is_stored: bool | None) -> int:
     """Print the result of a login. `is_stored` is None if a storage failure has already been reported."""
     if is_token_only:
         context.streams.raw(str(secret_field(secret, "token" if secret.auth else "wrapping_token") or ""))
@@ -142,7 +142,7 @@ not shown. Other methods take key=value arguments.
     $ vault login
     $ vault login -method=userpass username=ann
     $ vault login -method=ldap -path=corp username=ann""",
-    _run,
+    _run_login,
     flags=(
         *OUTPUT,
         Flag("method", "The type of auth method, such as userpass.", default="token", choices=tuple(METHODS)),

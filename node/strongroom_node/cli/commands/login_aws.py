@@ -19,7 +19,7 @@ def authenticate(client: Client, credentials: Credentials) -> Secret | None:
     host = "sts.amazonaws.com" if region == "us-east-1" else f"sts.{region}.amazonaws.com"
     url = f"https://{host}{'.cn' if region.startswith('cn-') else ''}/"
     more = {"X-Vault-AWS-IAM-Server-ID": values["header_value"]} if values.get("header_value") else {}
-    headers = signed(_aws_keys(credentials), "sts", region, url, QUESTION, time.time(), more)
+    headers = signed(_find_aws_keys(credentials), "sts", region, url, QUESTION, time.time(), more)
     body = {
         "role": values.get("role", ""),
         "iam_http_request_method": "POST",
@@ -30,7 +30,7 @@ def authenticate(client: Client, credentials: Credentials) -> Secret | None:
     return client.call("PUT", f"auth/{credentials.path}/login", body).secret()
 
 
-def _aws_keys(credentials: Credentials) -> AWSKeys:
+def _find_aws_keys(credentials: Credentials) -> AWSKeys:
     """Find AWS credentials in the arguments, then in the environment, then through botocore if it is installed."""
     for given, names in (
         (credentials.values, ("aws_access_key_id", "aws_secret_access_key", "aws_security_token")),

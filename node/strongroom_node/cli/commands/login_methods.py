@@ -19,7 +19,7 @@ class Method(NamedTuple):
 PASSWORD: Final = "Password (will be hidden): "
 
 
-def _token(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_token(client: Client, credentials: Credentials) -> Secret | None:
     token = credentials.secret("token", "Token (will be hidden): ").strip()
     if not token:
         raise LoginFailed("missing token")
@@ -37,7 +37,7 @@ def token_secret(data: Body) -> Secret:
     auth: Body = {
         "client_token": data.get("id"),
         "accessor": data.get("accessor") or "",
-        "policies": _all_policies(data),
+        "policies": _merge_policies(data),
         "token_policies": data.get("policies"),
         "identity_policies": data.get("identity_policies"),
         "metadata": data.get("meta"),
@@ -50,7 +50,7 @@ def token_secret(data: Body) -> Secret:
     return Secret("", "", 0, False, None, None, auth, None)
 
 
-def _all_policies(data: Body) -> list[str]:
+def _merge_policies(data: Body) -> list[str]:
     names: set[str] = set()
     for key in ("policies", "identity_policies"):
         value = data.get(key)
@@ -58,7 +58,7 @@ def _all_policies(data: Body) -> list[str]:
     return sorted(names)
 
 
-def _password(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_password(client: Client, credentials: Credentials) -> Secret | None:
     username = credentials.need("username").lower() if credentials.path == "userpass" else credentials.need("username")
     body = {"password": credentials.secret("password", PASSWORD)}
     passcode = credentials.values.get("passcode") or credentials.values.get("totp")
@@ -70,45 +70,45 @@ def _password(client: Client, credentials: Credentials) -> Secret | None:
     return client.call("PUT", f"auth/{credentials.path}/login/{username}", body).secret()
 
 
-def _ldap(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_ldap(client: Client, credentials: Credentials) -> Secret | None:
     named = credentials.values.get("username") or credentials.environment.get("LOGNAME") or ""
     named = named or credentials.environment.get("USER", "")
-    return _password(client, credentials._replace(values={**credentials.values, "username": named}))
+    return _log_in_with_password(client, credentials._replace(values={**credentials.values, "username": named}))
 
 
-def _github(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_github(client: Client, credentials: Credentials) -> Secret | None:
     found = credentials.values.get("token") or credentials.environment.get("VAULT_AUTH_GITHUB_TOKEN", "")
     given = credentials._replace(values={**credentials.values, "token": found})
     token = given.secret("token", "GitHub Personal Access Token (will be hidden): ")
     return client.call("PUT", f"auth/{credentials.path}/login", {"token": token}).secret()
 
 
-def _cert(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_cert(client: Client, credentials: Credentials) -> Secret | None:
     body = {"name": credentials.values["name"]} if credentials.values.get("name") else {}
     return client.call("PUT", f"auth/{credentials.path}/login", body).secret()
 
 
-def _approle(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_approle(client: Client, credentials: Credentials) -> Secret | None:
     body = {"role_id": credentials.need("role_id")}
     if credentials.values.get("secret_id"):
         body["secret_id"] = credentials.values["secret_id"]
     return client.call("PUT", f"auth/{credentials.path}/login", body).secret()
 
 
-def _jwt(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_jwt(client: Client, credentials: Credentials) -> Secret | None:
     body = {"jwt": credentials.secret("jwt", "JWT (will be hidden): ")}
     if credentials.values.get("role"):
         body["role"] = credentials.values["role"]
     return client.call("PUT", f"auth/{credentials.path}/login", body).secret()
 
 
-def _aws(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_aws(client: Client, credentials: Credentials) -> Secret | None:
     from strongroom_node.cli.commands.login_aws import authenticate  # only this method needs request signing
 
     return authenticate(client, credentials)
 
 
-def _oidc(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_oidc(client: Client, credentials: Credentials) -> Secret | None:
     from strongroom_node.cli.commands.login_oidc import authenticate  # only this method needs a listener
 
     return authenticate(client, credentials)
@@ -129,7 +129,7 @@ Configuration:
       The user's name."""
 METHODS: Final[dict[str, Method]] = {
     "token": Method(
-        _token,
+        _log_in_with_token,
         """Usage: {program} login TOKEN [CONFIG K=V...]
 
   Logs in with a token that is already there.
@@ -145,12 +145,12 @@ Configuration:
   lookup=<bool>
       Whether to ask the server about the token first; true unless given.""",
     ),
-    "userpass": Method(_password, _PASSWORD_HELP),
-    "ldap": Method(_ldap, _PASSWORD_HELP),
-    "radius": Method(_password, _PASSWORD_HELP),
-    "okta": Method(_password, _PASSWORD_HELP),
+    "userpass": Method(_log_in_with_password, _PASSWORD_HELP),
+    "ldap": Method(_log_in_with_ldap, _PASSWORD_HELP),
+    "radius": Method(_log_in_with_password, _PASSWORD_HELP),
+    "okta": Method(_log_in_with_password, _PASSWORD_HELP),
     "github": Method(
-        _github,
+        _log_in_with_github,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
   Logs in with a personal access token; the VAULT_AUTH_GITHUB_TOKEN environment
@@ -162,7 +162,7 @@ Configuration:
       The personal access token.""",
     ),
     "aws": Method(
-        _aws,
+        _log_in_with_aws,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
   Logs in as an AWS IAM principal. Its keys never leave this machine: they sign a
@@ -186,7 +186,7 @@ Configuration:
       The role to use; the one that has the principal's name unless given.""",
     ),
     "cert": Method(
-        _cert,
+        _log_in_with_cert,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
   Logs in with the TLS client certificate of -client-cert and -client-key.
@@ -197,7 +197,7 @@ Configuration:
       The certificate role to try; every role unless given.""",
     ),
     "approle": Method(
-        _approle,
+        _log_in_with_approle,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
   Logs a machine in with a role.
@@ -211,7 +211,7 @@ Configuration:
       The role's secret, if it needs one.""",
     ),
     "jwt": Method(
-        _jwt,
+        _log_in_with_jwt,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
   Logs in with a signed token of another system.
@@ -225,7 +225,7 @@ Configuration:
       The role to use.""",
     ),
     "oidc": Method(
-        _oidc,
+        _log_in_with_oidc,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
   Logs in at an OpenID provider, in a browser that comes back to this machine,
@@ -251,7 +251,7 @@ Configuration:
       Show the address, and open no browser.""",
     ),
     "kubernetes": Method(
-        _jwt,
+        _log_in_with_jwt,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
   Logs in with a service account's token.

@@ -25,7 +25,7 @@ def finish(context: Context, client: Client, secret: Secret, ask: Ask | None) ->
     requirement = (secret.auth or {}).get("mfa_requirement")
     if not isinstance(requirement, dict):
         return secret
-    payload = _asked(context, _only_methods(requirement), ask)
+    payload = _prompt_for_passcodes(context, _select_sole_methods(requirement), ask)
     if not payload:
         context.streams.note(wrap(STILL_NEEDED, 0) + "\n")
         return secret
@@ -33,7 +33,7 @@ def finish(context: Context, client: Client, secret: Secret, ask: Ask | None) ->
     return client.call("PUT", "sys/mfa/validate", body).secret()
 
 
-def _asked(context: Context, methods: list[dict[str, Any]], ask: Ask | None) -> dict[str, list[str]]:
+def _prompt_for_passcodes(context: Context, methods: list[dict[str, Any]], ask: Ask | None) -> dict[str, list[str]]:
     """Prompt for each method's passcode and return the MFA payload, or an empty dict if a passcode is missing."""
     payload: dict[str, list[str]] = {}
     for method in methods:
@@ -57,7 +57,7 @@ def is_unfinished(secret: Secret) -> bool:
     return bool((secret.auth or {}).get("mfa_requirement"))
 
 
-def _only_methods(requirement: dict[str, Any]) -> list[dict[str, Any]]:
+def _select_sole_methods(requirement: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the only method of each constraint, or an empty list if any constraint offers a choice."""
     constraints = requirement.get("mfa_constraints")
     choices = [one.get("any") or [] for one in constraints.values()] if isinstance(constraints, dict) else []

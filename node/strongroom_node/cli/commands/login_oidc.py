@@ -58,15 +58,15 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         """Handle a callback with its parameters in the query string."""
-        self._take(urlsplit(self.path).query)
+        self._handle_callback(urlsplit(self.path).query)
 
     def do_POST(self) -> None:
         """Handle a callback in the `form_post` response mode."""
         length = self.headers.get("Content-Length", "")
         size = int(length) if length.isascii() and length.isdigit() and len(length) < 9 else 0
-        self._take(self.rfile.read(min(size, FORM_BYTES_MAX)).decode("latin-1"))
+        self._handle_callback(self.rfile.read(min(size, FORM_BYTES_MAX)).decode("latin-1"))
 
-    def _take(self, text: str) -> None:
+    def _handle_callback(self, text: str) -> None:
         found = {name: values[0] for name, values in parse_qs(text).items()}
         given, expected = found.get("state", ""), self.server.state
         is_ours = urlsplit(self.path).path == CALLBACK and secrets.compare_digest(given.encode(), expected.encode())
@@ -102,14 +102,14 @@ def authenticate(client: Client, credentials: Credentials) -> Secret | None:
         if not url.startswith(("https://", "http://")):
             raise LoginFailed(f"the role allows no login that comes back to {back}; the server's log has the reason")
         listener.state = parse_qs(urlsplit(url).query).get("state", [""])[0]
-        is_shown = values.get("skip_browser", "").lower() in _FALSE and _open(url, credentials)
+        is_shown = values.get("skip_browser", "").lower() in _FALSE and _open_browser(url, credentials)
         how = "Launching browser to:" if is_shown else "Open this address in a browser:"
         credentials.note(_INVITATION.format(how=how, url=url))
         answer = listener.wait()
-    return _finish(client, f"{path}/callback", answer, nonce)
+    return _complete_login(client, f"{path}/callback", answer, nonce)
 
 
-def _finish(client: Client, path: str, answer: dict[str, str], nonce: str) -> Secret | None:
+def _complete_login(client: Client, path: str, answer: dict[str, str], nonce: str) -> Secret | None:
     if "error" in answer:
         raise LoginFailed(f"the provider refused: {answer['error'][:100]!r}")
     query = {"state": answer["state"], "code": answer.get("code", ""), "client_nonce": nonce}
@@ -118,7 +118,7 @@ def _finish(client: Client, path: str, answer: dict[str, str], nonce: str) -> Se
     return client.call("GET", path, query=query).secret()
 
 
-def _open(url: str, credentials: Credentials) -> bool:
+def _open_browser(url: str, credentials: Credentials) -> bool:
     """Open a URL in the user's browser, and return whether a launcher was found."""
     program = shutil.which("open" if sys.platform == "darwin" else "xdg-open", path=credentials.environment.get("PATH"))
     if program is None:

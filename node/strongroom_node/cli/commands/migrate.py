@@ -10,7 +10,7 @@ from strongroom_node.cli.failures import OK, CommandFailed
 from strongroom_node.cli.flags import Flag
 
 
-def _run(context: Context) -> int:
+def _run_migrate(context: Context) -> int:
     flags = context.flags
     paths = flags.many("config")
     if not paths:
@@ -50,7 +50,7 @@ changed; the destination must be empty.
 
 Of a raft cluster take the folder of the node that was active last. To raft it makes a cluster of one,
 which other nodes join with empty folders.""",
-    _run,
+    _run_migrate,
     flags=(
         Flag("config", "The file with storage_source and storage_destination.", kind="strings"),
         Flag("log-level", "The command prints only its result.", placeholder="ignored"),

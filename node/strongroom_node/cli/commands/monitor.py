@@ -15,7 +15,7 @@ SILENCE_SECONDS_MAX: Final = 86_400.0
 """Read timeout for the stream; an idle server may log nothing for a long time."""
 
 
-def _run(context: Context) -> int:
+def _stream_log(context: Context) -> int:
     level, style = context.flags.text("log-level").lower(), context.flags.text("log-format").lower()
     if level not in LEVELS:
         raise UsageFailed(f"{level} is an unknown log level. Valid log levels are: [{' '.join(LEVELS)}]")
@@ -39,7 +39,7 @@ def _run(context: Context) -> int:
 MONITOR: Final = Command(
     "[options]",
     "Prints the server's log as it is written, until interrupted.",
-    _run,
+    _stream_log,
     flags=(
         Flag("log-format", "How the log is written.", default="standard", choices=FORMATS),
         Flag("log-level", "The least severe messages to show.", default="info", choices=LEVELS),

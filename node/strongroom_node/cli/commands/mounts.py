@@ -89,7 +89,7 @@ def enable_config(context: Context) -> Body:
         "max_lease_ttl": format_duration(flags.number("max-lease-ttl")),
         "force_no_cache": flags.on("force-no-cache"),
     }
-    return config | _lists(context) | _collect_settings(context)
+    return config | _collect_list_flags(context) | _collect_settings(context)
 
 
 def tune_body(context: Context) -> Body:
@@ -97,24 +97,24 @@ def tune_body(context: Context) -> Body:
     flags = context.flags
     body: Body = {
         "options": options_of(context),
-        "default_lease_ttl": _ttl(context, "default-lease-ttl"),
+        "default_lease_ttl": _format_ttl_flag(context, "default-lease-ttl"),
     }
     if flags.given("description"):
         body["description"] = flags.text("description")
-    body |= {"max_lease_ttl": _ttl(context, "max-lease-ttl"), "force_no_cache": False}
-    body |= _lists(context) | _collect_settings(context)
-    lockout = _lockout(context)
+    body |= {"max_lease_ttl": _format_ttl_flag(context, "max-lease-ttl"), "force_no_cache": False}
+    body |= _collect_list_flags(context) | _collect_settings(context)
+    lockout = _collect_lockout_flags(context)
     return {**body, "user_lockout_config": lockout} if lockout else body
 
 
-def _ttl(context: Context, name: str) -> str:
+def _format_ttl_flag(context: Context, name: str) -> str:
     length = context.flags.number(name)
     if length == 0:
         return ""
     return "system" if length == -1 * SECOND else format_duration(length)
 
 
-def _lists(context: Context) -> Body:
+def _collect_list_flags(context: Context) -> Body:
     return {key: context.flags.many(name) for name, key, _ in _HEADER_LISTS if context.flags.given(name)}
 
 
@@ -129,7 +129,7 @@ def _collect_settings(context: Context) -> Body:
     return {name.replace("-", "_"): read(name) for read, names in readers for name in names if flags.given(name)}
 
 
-def _lockout(context: Context) -> Body:
+def _collect_lockout_flags(context: Context) -> Body:
     """Collect the user lockout flags that were set. Only auth methods have them."""
     flags = context.flags
     found: Body = {}
@@ -151,10 +151,10 @@ def read_mounts(context: Context, doing: str, path: str) -> dict[str, Body]:
 
 def print_mounts_json(context: Context, mounts: Mapping[str, Body]) -> int:
     """Print the mounts as JSON or YAML, with keys in Vault's order."""
-    return print_value(context, {path: _ordered(mount) for path, mount in mounts.items()})
+    return print_value(context, {path: _order_mount_keys(mount) for path, mount in mounts.items()})
 
 
-def _ordered(mount: Body) -> Body:
+def _order_mount_keys(mount: Body) -> Body:
     ordered: Body = {key: mount.get(key, default) for key, default in MOUNT_KEYS.items()}
     config = mount.get("config")
     if isinstance(config, dict):

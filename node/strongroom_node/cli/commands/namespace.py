@@ -13,7 +13,7 @@ from strongroom_node.client.request import clean_path
 METADATA: Final = Flag("custom-metadata", "A key=value note. May be repeated.", kind="key=value")
 
 
-def _create(context: Context) -> int:
+def _create_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0])
     body = {"custom_metadata": context.flags.pairs("custom-metadata")}
     reply = context.call("Error creating namespace", "PUT", f"sys/namespaces/{path}", body)
@@ -23,7 +23,7 @@ def _create(context: Context) -> int:
     return print_secret(context, secret)
 
 
-def _patch(context: Context) -> int:
+def _patch_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0])
     notes: dict[str, str | None] = {**context.flags.pairs("custom-metadata")}
     notes.update(dict.fromkeys(context.flags.many("remove-custom-metadata")))
@@ -31,14 +31,14 @@ def _patch(context: Context) -> int:
     return print_secret(context, reply.secret())
 
 
-def _delete(context: Context) -> int:
+def _delete_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0]) + "/"
     context.call("Error deleting namespace", "DELETE", f"sys/namespaces/{path}", not_found_ok=True)
     context.streams.line(f"Success! Namespace deleted at: {path}")
     return OK
 
 
-def _list(context: Context) -> int:
+def _list_namespaces(context: Context) -> int:
     if context.format != "table" or context.flags.on("detailed"):
         return print_listing(context, "sys/namespaces", {"list": "true"})
     reply = context.call("Error listing namespaces", "GET", "sys/namespaces", query={"list": "true"}, not_found_ok=True)
@@ -50,7 +50,7 @@ def _list(context: Context) -> int:
     return OK
 
 
-def _lookup(context: Context) -> int:
+def _look_up_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0])
     secret = context.call("Error looking up namespace", "GET", f"sys/namespaces/{path}", not_found_ok=True).secret()
     if secret is None or secret.data is None:
@@ -58,16 +58,16 @@ def _lookup(context: Context) -> int:
     return print_secret(context, secret)
 
 
-def _lock(context: Context) -> int:
-    return _api_lock(context, "lock", {})
+def _lock_namespace(context: Context) -> int:
+    return _call_api_lock(context, "lock", {})
 
 
-def _unlock(context: Context) -> int:
+def _unlock_namespace(context: Context) -> int:
     key = context.flags.text("unlock-key")
-    return _api_lock(context, "unlock", {"unlock_key": key} if key else {})
+    return _call_api_lock(context, "unlock", {"unlock_key": key} if key else {})
 
 
-def _api_lock(context: Context, verb: str, body: dict[str, str]) -> int:
+def _call_api_lock(context: Context, verb: str, body: dict[str, str]) -> int:
     path = f"sys/namespaces/api-lock/{verb}"
     if context.arguments:
         path += f"/{clean_path(context.arguments[0])}"
@@ -82,27 +82,31 @@ CREATE: Final = Command(
     """Creates a namespace below the one of -namespace.
 
     $ vault namespace create team""",
-    _create,
+    _create_namespace,
     flags=(*OUTPUT, METADATA),
     arguments_min=1,
     arguments_max=1,
 )
 PATCH: Final = CREATE._replace(
     help="Changes the notes of a namespace.",
-    run=_patch,
+    run=_patch_namespace,
     flags=(*OUTPUT, METADATA, Flag("remove-custom-metadata", "A note to remove. May be repeated.", kind="strings")),
 )
-DELETE: Final = Command("[options] PATH", "Deletes a namespace.", _delete, arguments_min=1, arguments_max=1)
+DELETE: Final = Command("[options] PATH", "Deletes a namespace.", _delete_namespace, arguments_min=1, arguments_max=1)
 LIST: Final = Command(
     "[options]",
     "Lists the namespaces below the one of -namespace.",
-    _list,
+    _list_namespaces,
     flags=(FORMAT, Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")),
 )
 LOOKUP: Final = Command(
-    "[options] PATH", "Describes a namespace.", _lookup, flags=(FORMAT,), arguments_min=1, arguments_max=1
+    "[options] PATH", "Describes a namespace.", _look_up_namespace, flags=(FORMAT,), arguments_min=1, arguments_max=1
 )
 LOCK: Final = Command(
-    "[options] [PATH]", "Closes the API of a namespace and those below it.", _lock, flags=(FORMAT,), arguments_max=1
+    "[options] [PATH]",
+    "Closes the API of a namespace and those below it.",
+    _lock_namespace,
+    flags=(FORMAT,),
+    arguments_max=1,
 )
-UNLOCK: Final = LOCK._replace(help="Opens the API of a locked namespace again.", run=_unlock)
+UNLOCK: Final = LOCK._replace(help="Opens the API of a locked namespace again.", run=_unlock_namespace)

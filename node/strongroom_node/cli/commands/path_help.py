@@ -10,7 +10,7 @@ from strongroom_node.client.request import clean_path, encode_json
 from strongroom_node.client.secret import sort_keys
 
 
-def _run(context: Context) -> int:
+def _print_path_help(context: Context) -> int:
     path = clean_path(context.arguments[0])
     reply = context.call("Error retrieving help", "GET", path, query={"help": "1"})
     body = reply.json()
@@ -27,7 +27,7 @@ PATH_HELP: Final = Command(
 
     $ vault path-help transit
     $ vault path-help auth/token/create""",
-    _run,
+    _print_path_help,
     flags=(FORMAT,),
     arguments_min=1,
     arguments_max=1,

@@ -35,7 +35,7 @@ def read_key(flag: str, name: str) -> str:
         except ValueError as error:
             raise UsageFailed(f'invalid value "{name}" for flag -{flag}: {error}') from error
     if content.lstrip().startswith(ARMOR):
-        return b64encode(_dearmor(flag, name, content)).decode()
+        return b64encode(_decode_armor(flag, name, content)).decode()
     try:
         b64decode(b"".join(content.split()), validate=True)
     except ValueError:
@@ -43,7 +43,7 @@ def read_key(flag: str, name: str) -> str:
     return b"".join(content.split()).decode()
 
 
-def _dearmor(flag: str, name: str, content: bytes) -> bytes:
+def _decode_armor(flag: str, name: str, content: bytes) -> bytes:
     """Decode the ASCII armor's body, between the blank line and the checksum (RFC 9580 §6.2)."""
     lines = [line.strip() for line in content.replace(b"\r\n", b"\n").strip().split(b"\n")]
     start = lines.index(b"") if b"" in lines else 0

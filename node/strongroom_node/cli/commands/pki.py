@@ -24,7 +24,7 @@ _CRITERIA: Final = (
 """The flags of `list-intermediates`, each with the result of `verify-sign` that it requires."""
 
 
-def _issuer(context: Context, path: str) -> dict[str, Any]:
+def _read_issuer(context: Context, path: str) -> dict[str, Any]:
     """Read an issuer's certificate and chain by its path, such as `pki/issuer/default`."""
     plain = path.strip("/").removesuffix("/json")
     if "/issuer/" not in f"/{plain}":
@@ -35,7 +35,7 @@ def _issuer(context: Context, path: str) -> dict[str, Any]:
     return found
 
 
-def _compared(parent: dict[str, Any], child: dict[str, Any]) -> dict[str, bool]:
+def _compare_issuers(parent: dict[str, Any], child: dict[str, Any]) -> dict[str, bool]:
     """Evaluate each criterion for whether `parent` issued `child`."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
@@ -53,11 +53,12 @@ def _compared(parent: dict[str, Any], child: dict[str, Any]) -> dict[str, bool]:
         "subject_match": below.issuer == above.subject,
         "path_match": is_in_chain,
         "trust_match": is_signed or is_in_chain,
-        "key_id_match": _key_id(below, x509.AuthorityKeyIdentifier) == _key_id(above, x509.SubjectKeyIdentifier),
+        "key_id_match": _read_key_id(below, x509.AuthorityKeyIdentifier)
+        == _read_key_id(above, x509.SubjectKeyIdentifier),
     }
 
 
-def _key_id(certificate: Any, kind: Any) -> bytes | None:
+def _read_key_id(certificate: Any, kind: Any) -> bytes | None:
     for extension in certificate.extensions:
         if isinstance(extension.value, kind):
             value = extension.value
@@ -67,7 +68,7 @@ def _key_id(certificate: Any, kind: Any) -> bytes | None:
 
 def _verify_sign(context: Context) -> int:
     parent, child = context.arguments
-    found = _compared(_issuer(context, parent), _issuer(context, child))
+    found = _compare_issuers(_read_issuer(context, parent), _read_issuer(context, child))
     if context.format != "table":
         return print_value(context, found)
     context.streams.line(f"issuer:{parent}\nissued:{child}\n")
@@ -76,13 +77,13 @@ def _verify_sign(context: Context) -> int:
 
 
 def _list_intermediates(context: Context) -> int:
-    parent = _issuer(context, context.arguments[0])
-    places = context.arguments[1:] or _mounts(context)
+    parent = _read_issuer(context, context.arguments[0])
+    places = context.arguments[1:] or _list_pki_mounts(context)
     found: dict[str, bool] = {}
     for place in places:
-        for path in [place] if "/issuer/" in place else _issuers(context, place):
-            child = _issuer(context, path)
-            compared = _compared(parent, child)
+        for path in [place] if "/issuer/" in place else _list_issuers(context, place):
+            child = _read_issuer(context, path)
+            compared = _compare_issuers(parent, child)
             name = child.get("issuer_name") if context.flags.on("use_names") else ""
             found[f"{path.partition('/issuer/')[0]}/issuer/{name}" if name else path] = all(
                 compared[criterion] for flag, criterion in _CRITERIA if context.flags.on(flag.name)
@@ -94,26 +95,26 @@ def _list_intermediates(context: Context) -> int:
     return OK
 
 
-def _mounts(context: Context) -> list[str]:
+def _list_pki_mounts(context: Context) -> list[str]:
     mounts = context.call("Error listing mounts", "GET", "sys/mounts").data()
     return [path for path, mount in mounts.items() if isinstance(mount, dict) and mount.get("type") == "pki"]
 
 
-def _issuers(context: Context, mount: str) -> list[str]:
+def _list_issuers(context: Context, mount: str) -> list[str]:
     plain = mount.strip("/")
     reply = context.call(f"Error listing {mount}", "GET", f"{plain}/issuers", query={"list": "true"}, not_found_ok=True)
     return [f"{plain}/issuer/{name}" for name in reply.data().get("keys") or []]
 
 
-def _issue(context: Context) -> int:
+def _issue_intermediate(context: Context) -> int:
     parent, mount, *pairs = context.arguments
-    return _make(context, parent, mount, parse_data(pairs, context.streams))
+    return _create_intermediate(context, parent, mount, parse_data(pairs, context.streams))
 
 
-def _reissue(context: Context) -> int:
+def _reissue_intermediate(context: Context) -> int:
     parent, template, mount, *pairs = context.arguments
     given = parse_data(pairs, context.streams)
-    return _make(context, parent, mount, {**_settings(_issuer(context, template)), **given})
+    return _create_intermediate(context, parent, mount, {**_derive_settings(_read_issuer(context, template)), **given})
 
 
 def _read_constraints(certificate: Any) -> dict[str, Any]:
@@ -142,7 +143,7 @@ def _read_constraints(certificate: Any) -> dict[str, Any]:
     return fields
 
 
-def _settings(template: dict[str, Any]) -> dict[str, Any]:
+def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
     """Derive request fields from a template issuer: subject, constraints, key type and size, and TTL."""
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -184,7 +185,7 @@ def _settings(template: dict[str, Any]) -> dict[str, Any]:
     )
 
 
-def _make(context: Context, parent: str, mount: str, data: dict[str, Any]) -> int:
+def _create_intermediate(context: Context, parent: str, mount: str, data: dict[str, Any]) -> int:
     """Generate a key and CSR in one mount, have an issuer in another mount sign it, and import the certificate."""
     if not data:
         raise UsageFailed("Name the new issuer: common_name=...")
@@ -192,7 +193,7 @@ def _make(context: Context, parent: str, mount: str, data: dict[str, Any]) -> in
     if key_source not in _KEY_SOURCES:
         raise UsageFailed(f"Invalid -type: {key_source} (use {', '.join(_KEY_SOURCES)})")
     child, above = mount.strip("/"), parent.strip("/").removesuffix("/json")
-    _issuer(context, above)
+    _read_issuer(context, above)
     asked = {name: value for name, value in data.items() if name not in _SIGNED_ONLY}
     made = context.call("Error making a CSR", "PUT", f"{child}/intermediate/generate/{key_source}", asked).data()
     wishes = {name: value for name, value in data.items() if name not in _CSR_ONLY}
@@ -240,7 +241,7 @@ ISSUE: Final = Command(
     """Makes an intermediate in a mount, signed by an issuer of another.
 
     $ vault pki issue root/issuer/default pki common_name="Example Issuing" ttl=8760h""",
-    _issue,
+    _issue_intermediate,
     flags=(
         *OUTPUT,
         _NAME,
@@ -259,7 +260,7 @@ REISSUE: Final = Command(
     """Makes an intermediate like another issuer, with a new key.
 
     $ vault pki reissue root/issuer/default pki/issuer/default pki""",
-    _reissue,
+    _reissue_intermediate,
     flags=(*OUTPUT, _NAME),
     arguments_min=3,
     arguments_max=MANY,

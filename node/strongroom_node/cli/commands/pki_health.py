@@ -62,7 +62,7 @@ class Mount:
         return [str(name) for name in self.read(path, is_list=True).get("keys") or []]
 
 
-def _lasts(mount: Mount, path: str, what: str, ends: datetime, limits: dict[Status, timedelta]) -> Finding:
+def _check_expiry(mount: Mount, path: str, what: str, ends: datetime, limits: dict[Status, timedelta]) -> Finding:
     """Return the finding for an expiry time: the first status whose limit exceeds the remaining time, or ok."""
     left, day = ends - mount.now, f"{ends:%Y-%m-%d}"
     for status, limit in limits.items():
@@ -71,7 +71,7 @@ def _lasts(mount: Mount, path: str, what: str, ends: datetime, limits: dict[Stat
     return Finding("ok", path, f"{what} is good until {day}")
 
 
-def _authorities(mount: Mount) -> Iterator[Finding]:
+def _check_ca_validity(mount: Mount) -> Iterator[Finding]:
     from cryptography import x509
 
     for name in mount.names("issuers"):
@@ -79,10 +79,12 @@ def _authorities(mount: Mount) -> Iterator[Finding]:
         certificate = x509.load_pem_x509_certificate(text.encode())
         kind = "root" if certificate.issuer == certificate.subject else "intermediate"
         limits = {each: mount.config.get_period("ca_validity_period", f"{kind}_expiry_{each}") for each in _SEVERITIES}
-        yield _lasts(mount, f"/{mount.path}/issuer/{name}", "The issuer", certificate.not_valid_after_utc, limits)
+        yield _check_expiry(
+            mount, f"/{mount.path}/issuer/{name}", "The issuer", certificate.not_valid_after_utc, limits
+        )
 
 
-def _lists(mount: Mount) -> Iterator[Finding]:
+def _check_crl_validity(mount: Mount) -> Iterator[Finding]:
     from cryptography import x509
 
     for name in mount.names("issuers"):
@@ -93,10 +95,10 @@ def _lists(mount: Mount) -> Iterator[Finding]:
             path = f"/{mount.path}/issuer/{name}/crl"
             percent = min(max(mount.config.get_number("crl_validity_period", "crl_expiry_pct_critical"), 0), 100)
             limit = (ends - found.last_update_utc) * (100 - percent) / 100
-            yield _lasts(mount, path, "The revocation list", ends, {"critical": limit})
+            yield _check_expiry(mount, path, "The revocation list", ends, {"critical": limit})
 
 
-def _roles(mount: Mount) -> Iterator[Finding]:
+def _check_roles(mount: Mount) -> Iterator[Finding]:
     is_enabled = mount.config.is_enabled
     for name in mount.names("roles"):
         role, path = mount.read(f"roles/{name}"), f"/{mount.path}/roles/{name}"
@@ -117,7 +119,7 @@ def _roles(mount: Mount) -> Iterator[Finding]:
             )
 
 
-def _tidy(mount: Mount) -> Iterator[Finding]:
+def _check_auto_tidy(mount: Mount) -> Iterator[Finding]:
     path = f"/{mount.path}/config/auto-tidy"
     if mount.read("config/auto-tidy").get("enabled"):
         yield Finding("ok", path, "What has ended is removed by itself")
@@ -125,7 +127,7 @@ def _tidy(mount: Mount) -> Iterator[Finding]:
         yield Finding("informational", path, "Nothing that has ended is removed: set enabled=true tidy_cert_store=true")
 
 
-def _certificates(mount: Mount) -> Iterator[Finding]:
+def _check_certificate_count(mount: Mount) -> Iterator[Finding]:
     number = len(mount.names("certs"))
     for status in _SEVERITIES[:2]:
         if number >= mount.config.get_number("too_many_certs", f"count_{status}"):
@@ -134,7 +136,7 @@ def _certificates(mount: Mount) -> Iterator[Finding]:
     yield Finding("ok", f"/{mount.path}/certs", f"There are {number} certificates")
 
 
-def _acme(mount: Mount) -> Iterator[Finding]:
+def _check_acme(mount: Mount) -> Iterator[Finding]:
     path = f"/{mount.path}/config/acme"
     if not mount.read("config/acme").get("enabled"):
         if mount.config.is_enabled("enable_acme_issuance"):
@@ -153,12 +155,12 @@ def _acme(mount: Mount) -> Iterator[Finding]:
 
 
 CHECKS: Final[dict[str, Callable[[Mount], Iterator[Finding]]]] = {
-    "ca_validity_period": _authorities,
-    "crl_validity_period": _lists,
-    "role_allows": _roles,
-    "enable_auto_tidy": _tidy,
-    "too_many_certs": _certificates,
-    "enable_acme_issuance": _acme,
+    "ca_validity_period": _check_ca_validity,
+    "crl_validity_period": _check_crl_validity,
+    "role_allows": _check_roles,
+    "enable_auto_tidy": _check_auto_tidy,
+    "too_many_certs": _check_certificate_count,
+    "enable_acme_issuance": _check_acme,
 }
 
 
@@ -180,7 +182,7 @@ def findings(mount: Mount) -> dict[str, list[Finding]]:
     return found
 
 
-def _health_check(context: Context) -> int:
+def _run_health_check(context: Context) -> int:
     if context.flags.on("list"):
         for name in CHECKS:
             context.streams.line(name)
@@ -211,7 +213,7 @@ HEALTH_CHECK: Final = Command(
     $ vault pki health-check pki
 
 The exit code is that of the worst finding: 0 ok, 2 informational, 3 warning, 4 critical, 6 a token without rights.""",
-    _health_check,
+    _run_health_check,
     flags=(
         FORMAT,
         Flag("default-disabled", "Run only the checks that -health-config enables.", kind="bool"),

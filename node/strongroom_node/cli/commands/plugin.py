@@ -15,15 +15,15 @@ INFO_KEYS: Final = ("args", "builtin", "command", "deprecation_status", "name", 
 TYPES: Final = {"auth": 1, "database": 2, "secret": 3}
 
 
-def _type(context: Context) -> str:
+def _parse_plugin_type(context: Context) -> str:
     kind = context.arguments[0].strip().lower() if context.arguments else ""
     if kind not in TYPES:
         raise CommandFailed(f'"{kind}" is not a supported plugin type')
     return kind
 
 
-def _list(context: Context) -> int:
-    kind = _type(context) if context.arguments else ""
+def _list_plugins(context: Context) -> int:
+    kind = _parse_plugin_type(context) if context.arguments else ""
     data = context.call("Error listing available plugins", "GET", "sys/plugins/catalog").data()
     details = [item for item in data.get("detailed") or [] if isinstance(item, dict)]
     details = [item for item in details if not kind or item.get("type") == kind]
@@ -47,8 +47,8 @@ def _list(context: Context) -> int:
     return OK
 
 
-def _info(context: Context) -> int:
-    kind, name = _type(context), context.arguments[1].strip()
+def _show_plugin(context: Context) -> int:
+    kind, name = _parse_plugin_type(context), context.arguments[1].strip()
     query: dict[str, str | list[str]] = {}
     if context.flags.text("version"):
         query["version"] = context.flags.text("version")
@@ -58,8 +58,8 @@ def _info(context: Context) -> int:
     return print_map_field(context, data) if context.flags.text("field") else print_map(context, data)
 
 
-def _register(context: Context) -> int:
-    flags, kind, name = context.flags, _type(context), context.arguments[1].strip()
+def _register_plugin(context: Context) -> int:
+    flags, kind, name = context.flags, _parse_plugin_type(context), context.arguments[1].strip()
     body: dict[str, Any] = {
         "type": TYPES[kind],
         "command": flags.text("command") or name,
@@ -76,8 +76,8 @@ def _register(context: Context) -> int:
     return OK
 
 
-def _deregister(context: Context) -> int:
-    kind, name = _type(context), context.arguments[1].strip()
+def _deregister_plugin(context: Context) -> int:
+    kind, name = _parse_plugin_type(context), context.arguments[1].strip()
     query: dict[str, str | list[str]] = {"version": context.flags.text("version")}
     path = f"sys/plugins/catalog/{kind}/{name}"
     context.call(f"Error deregistering plugin named {name}", "DELETE", path, query=query)
@@ -85,7 +85,7 @@ def _deregister(context: Context) -> int:
     return OK
 
 
-def _reload(context: Context) -> int:
+def _reload_plugins(context: Context) -> int:
     flags = context.flags
     plugin, mounts, scope = flags.text("plugin"), flags.many("mounts"), flags.text("scope")
     if not plugin and not mounts:
@@ -112,7 +112,7 @@ def _reload(context: Context) -> int:
     return OK
 
 
-def _reload_status(context: Context) -> int:
+def _show_reload_status(context: Context) -> int:
     query: dict[str, str | list[str]] = {"reload_id": context.arguments[0].strip()}
     path = "sys/plugins/reload/backend/status"
     data = context.call("Error retrieving plugin reload status", "GET", path, query=query).data()
@@ -129,7 +129,7 @@ VERSION: Final = Flag("version", "The plugin's version.")
 LIST: Final = Command(
     "[options] [TYPE]",
     "Lists the plugins of the catalog; of one type (auth, database, secret) if given.",
-    _list,
+    _list_plugins,
     flags=(FORMAT, Flag("detailed", "Show more about each.", kind="bool", variable="DETAILED")),
     arguments_max=1,
 )
@@ -138,7 +138,7 @@ INFO: Final = Command(
     """Describes a plugin of the catalog.
 
     $ vault plugin info auth userpass""",
-    _info,
+    _show_plugin,
     flags=(*OUTPUT, VERSION),
     arguments_min=2,
     arguments_max=2,
@@ -146,7 +146,7 @@ INFO: Final = Command(
 REGISTER: Final = Command(
     "[options] TYPE NAME",
     "Adds a plugin to the catalog.",
-    _register,
+    _register_plugin,
     flags=(
         Flag("args", "An argument for the plugin. May be repeated.", kind="strings"),
         Flag("command", "The program in the plugin folder; the name unless given."),
@@ -163,7 +163,7 @@ REGISTER: Final = Command(
 DEREGISTER: Final = Command(
     "[options] TYPE NAME",
     "Removes a plugin from the catalog.",
-    _deregister,
+    _deregister_plugin,
     flags=(VERSION,),
     arguments_min=2,
     arguments_max=2,
@@ -171,7 +171,7 @@ DEREGISTER: Final = Command(
 RELOAD: Final = Command(
     "[options]",
     "Restarts a plugin, or those of some mounts.",
-    _reload,
+    _reload_plugins,
     flags=(
         Flag("mounts", "A mount's path. May be repeated.", kind="strings"),
         Flag("plugin", "The plugin's name."),
@@ -182,7 +182,7 @@ RELOAD: Final = Command(
 RELOAD_STATUS: Final = Command(
     "RELOAD_ID",
     "Shows how a reload of every node went.",
-    _reload_status,
+    _show_reload_status,
     arguments_min=1,
     arguments_max=1,
 )

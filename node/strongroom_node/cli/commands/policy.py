@@ -14,7 +14,7 @@ from strongroom_node.client.files import write_whole
 from strongroom_node.client.texts import decode_document
 
 
-def _name(context: Context) -> str:
+def _normalize_name(context: Context) -> str:
     """Return the policy name in lowercase, as the server stores it, and report if it was converted."""
     given = context.arguments[0]
     name = given.lower()
@@ -23,8 +23,8 @@ def _name(context: Context) -> str:
     return name
 
 
-def _read(context: Context) -> int:
-    name = _name(context)
+def _read_policy(context: Context) -> int:
+    name = _normalize_name(context)
     try:
         data = context.call(f"Error reading policy named {name}", "GET", f"sys/policies/acl/{name}").data()
     except CommandFailed as error:
@@ -38,7 +38,7 @@ def _read(context: Context) -> int:
     return OK
 
 
-def _write(context: Context) -> int:
+def _write_policy(context: Context) -> int:
     path = context.arguments[1]
     if path == "-":
         rules = context.streams.read_all()
@@ -47,7 +47,7 @@ def _write(context: Context) -> int:
             rules = decode_document(read_file(path), path)
         except ValueError as error:
             raise CommandFailed(f"Error opening policy file: {error}") from error
-    name = _name(context)
+    name = _normalize_name(context)
     doing = f"Error uploading policy {name}"
     misplaced = list(misplaced_paths(rules, visible_engines(context, doing)))
     try:
@@ -63,7 +63,7 @@ def _write(context: Context) -> int:
     return OK
 
 
-def _list(context: Context) -> int:
+def _list_policies(context: Context) -> int:
     reply = context.call("Error listing policies", "GET", "sys/policies/acl", query={"list": "true"}, not_found_ok=True)
     data = reply.data()
     found = data.get("keys") or data.get("policies")
@@ -75,14 +75,14 @@ def _list(context: Context) -> int:
     return OK
 
 
-def _delete(context: Context) -> int:
-    name = _name(context)
+def _delete_policy(context: Context) -> int:
+    name = _normalize_name(context)
     context.call(f"Error deleting {name}", "DELETE", f"sys/policies/acl/{name}")
     context.streams.line(f"Success! Deleted policy: {name}")
     return OK
 
 
-def _format(context: Context) -> int:
+def _format_policy(context: Context) -> int:
     import os
 
     from strongroom_node.cli.hcl_format import FormatFailed, format_hcl
@@ -107,7 +107,7 @@ READ: Final = Command(
     """Prints a policy's rules.
 
     $ vault policy read app""",
-    _read,
+    _read_policy,
     flags=(FORMAT,),
     arguments_min=1,
     arguments_max=1,
@@ -117,18 +117,18 @@ WRITE: Final = Command(
     """Uploads a policy from a file, or from standard input with "-".
 
     $ vault policy write app app.hcl""",
-    _write,
+    _write_policy,
     arguments_min=2,
     arguments_max=2,
     completes="files",
 )
-LIST: Final = Command("[options]", "Lists the names of the policies.", _list, flags=(FORMAT,))
+LIST: Final = Command("[options]", "Lists the names of the policies.", _list_policies, flags=(FORMAT,))
 DELETE: Final = Command(
     "[options] NAME",
     """Deletes a policy. Tokens that name it lose what it allowed at once.
 
     $ vault policy delete app""",
-    _delete,
+    _delete_policy,
     arguments_min=1,
     arguments_max=1,
 )
@@ -137,7 +137,7 @@ FMT: Final = Command(
     """Lays a local policy file out evenly; the file is overwritten.
 
     $ vault policy fmt app.hcl""",
-    _format,
+    _format_policy,
     arguments_min=1,
     arguments_max=1,
     has_client=False,

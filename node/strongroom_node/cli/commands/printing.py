@@ -7,7 +7,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK
 
 
-def _token(context: Context) -> int:
+def _print_token(context: Context) -> int:
     context.streams.line(context.token())
     return OK
 
@@ -15,6 +15,6 @@ def _token(context: Context) -> int:
 TOKEN: Final = Command(
     "",
     "Prints the token later commands would use, from the environment or the token helper.",
-    _token,
+    _print_token,
     has_client=False,
 )

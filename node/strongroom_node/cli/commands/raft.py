@@ -26,7 +26,7 @@ CLUSTER_PORT: Final = (
 )
 
 
-def _pem(context: Context, flag: str) -> str:
+def _read_pem_flag(context: Context, flag: str) -> str:
     """Return a flag's PEM value, or the contents of the file that it names with "@".
 
     Raises UsageFailed without quoting the value, which may be a private key.
@@ -42,7 +42,7 @@ def _pem(context: Context, flag: str) -> str:
     return value
 
 
-def _join(context: Context) -> int:
+def _join_cluster(context: Context) -> int:
     flags = context.flags
     address = context.arguments[0].strip() if context.arguments else ""
     is_auto = address.startswith("provider=")
@@ -51,9 +51,9 @@ def _join(context: Context) -> int:
         "auto_join_scheme": flags.text("auto-join-scheme") if is_auto else "",
         "auto_join_port": flags.number("auto-join-port") if is_auto else 0,
         "leader_api_addr": "" if is_auto else address,
-        "leader_ca_cert": _pem(context, "leader-ca-cert"),
-        "leader_client_cert": _pem(context, "leader-client-cert"),
-        "leader_client_key": _pem(context, "leader-client-key"),
+        "leader_ca_cert": _read_pem_flag(context, "leader-ca-cert"),
+        "leader_client_cert": _read_pem_flag(context, "leader-client-cert"),
+        "leader_client_key": _read_pem_flag(context, "leader-client-key"),
         "retry": flags.on("retry"),
         "non_voter": flags.on("non-voter"),
     }
@@ -102,14 +102,14 @@ def _list_peers(context: Context) -> int:
     return OK
 
 
-def _server_id(context: Context) -> str:
+def _require_server_id(context: Context) -> str:
     if len(context.arguments) != 1:
         raise UsageFailed(f"Incorrect arguments (expected 1, got {len(context.arguments)})")
     return context.arguments[0].strip()
 
 
-def _remove(context: Context) -> int:
-    body = {"server_id": _server_id(context)}
+def _remove_peer(context: Context) -> int:
+    body = {"server_id": _require_server_id(context)}
     reply = context.call("Error removing the peer from raft cluster", "PUT", "sys/storage/raft/remove-peer", body)
     if warning := reply.headers.get("X-Strongroom-Warning"):
         context.streams.note(warning)
@@ -118,15 +118,15 @@ def _remove(context: Context) -> int:
     return OK
 
 
-def _promote(context: Context) -> int:
-    body = {"server_id": _server_id(context)}
+def _promote_peer(context: Context) -> int:
+    body = {"server_id": _require_server_id(context)}
     context.call("Error promoting the server", "PUT", "sys/storage/raft/promote", body)
     context.streams.line("Server promoted successfully!")
     return OK
 
 
-def _demote(context: Context) -> int:
-    body = {"server_id": _server_id(context)}
+def _demote_peer(context: Context) -> int:
+    body = {"server_id": _require_server_id(context)}
     context.call("Error demoting the server", "PUT", "sys/storage/raft/demote", body)
     context.streams.line("Server demoted successfully!")
     return OK
@@ -140,7 +140,7 @@ JOIN: Final = Command(
     """Joins this node to the cluster whose leader has that API address.
 
     $ vault operator raft join https://first.example.com:8200""",
-    _join,
+    _join_cluster,
     flags=(
         FORMAT,
         Flag("auto-join-port", "The port of servers found by discovery.", kind="uint", default="8200"),
@@ -159,9 +159,9 @@ LIST_PEERS: Final = Command(
 REMOVE_PEER: Final = Command(
     "[options] SERVER_ID",
     "Removes a server from the raft cluster.",
-    _remove,
+    _remove_peer,
     flags=(FORMAT, DR_TOKEN),
     arguments_max=MANY,
 )
-PROMOTE: Final = REMOVE_PEER._replace(help="Gives a permanent non-voter a vote.", run=_promote)
-DEMOTE: Final = REMOVE_PEER._replace(help="Takes a server's vote for good.", run=_demote)
+PROMOTE: Final = REMOVE_PEER._replace(help="Gives a permanent non-voter a vote.", run=_promote_peer)
+DEMOTE: Final = REMOVE_PEER._replace(help="Takes a server's vote for good.", run=_demote_peer)

@@ -56,7 +56,7 @@ command or you are executing outside of a terminal (tty). If you want to pipe
 the value, pass "-" as the argument to read from stdin. The raw error was:  {error}"""
 
 
-def _kind(context: Context) -> str:
+def _parse_target(context: Context) -> str:
     """Return the kind of keys that `-target` selects: "unseal", or "recovery" with auto-unseal. Raises UsageFailed."""
     target = context.flags.text("target").strip().lower()
     if target in {"barrier", ""}:
@@ -66,21 +66,21 @@ def _kind(context: Context) -> str:
     raise UsageFailed(f"Unknown target: {context.flags.text('target')}")
 
 
-def _base(context: Context) -> str:
-    return "sys/rekey-recovery-key" if _kind(context) == "recovery" else "sys/rekey"
+def _select_base_path(context: Context) -> str:
+    return "sys/rekey-recovery-key" if _parse_target(context) == "recovery" else "sys/rekey"
 
 
-def _run(context: Context) -> int:
+def _run_rekey(context: Context) -> int:
     flags = context.flags
-    base = _base(context)
+    base = _select_base_path(context)
     step = "verify" if flags.on("verify") else "init"
     if flags.on("backup-delete"):
-        backup = "recovery-backup" if _kind(context) == "recovery" else "backup"
+        backup = "recovery-backup" if _parse_target(context) == "recovery" else "backup"
         context.call("Error deleting backed up keys", "DELETE", f"sys/rekey/{backup}")
         context.streams.line("Success! Deleted backed up keys (if they existed)")
         return OK
     if flags.on("backup-retrieve"):
-        backup = "recovery-backup" if _kind(context) == "recovery" else "backup"
+        backup = "recovery-backup" if _parse_target(context) == "recovery" else "backup"
         reply = context.call("Error retrieving rekey backed up keys", "GET", f"sys/rekey/{backup}")
         return print_secret(context, reply.secret())
     if flags.on("cancel"):
@@ -88,13 +88,13 @@ def _run(context: Context) -> int:
         context.streams.line("Success! Canceled rekeying (if it was started)")
         return OK
     if flags.on("init"):
-        return _init(context, base)
+        return _start_rekey(context, base)
     if flags.on("status"):
-        return _print(context, context.call("Error reading rekey status", "GET", f"{base}/{step}").data())
-    return _update(context, base)
+        return _print_status(context, context.call("Error reading rekey status", "GET", f"{base}/{step}").data())
+    return _submit_share(context, base)
 
 
-def _init(context: Context, base: str) -> int:
+def _start_rekey(context: Context, base: str) -> int:
     flags = context.flags
     keys = read_keys("pgp-keys", flags.many("pgp-keys"))
     body: Body = {
@@ -105,16 +105,16 @@ def _init(context: Context, base: str) -> int:
         "require_verification": flags.on("verify"),
     }
     status = context.call("Error initializing rekey", "PUT", f"{base}/init", body).data()
-    if _kind(context) == "unseal" and status.get("n") == 1 != flags.number("key-shares"):
+    if _parse_target(context) == "unseal" and status.get("n") == 1 != flags.number("key-shares"):
         context.streams.note(wrap(NO_SHARES, 0) + "\n")
     elif context.format == "table" and not keys:
         context.streams.note(wrap(NOT_PROTECTED, 0) + "\n")
     elif context.format == "table" and not flags.on("backup"):
         context.streams.note(wrap(NOT_BACKED_UP, 0) + "\n")
-    return _print(context, status)
+    return _print_status(context, status)
 
 
-def _update(context: Context, base: str) -> int:
+def _submit_share(context: Context, base: str) -> int:
     is_verification = context.flags.on("verify")
     step, verb = ("verify", "verify") if is_verification else ("init", "update")
     status = context.call("Error getting rekey status", "GET", f"{base}/{step}").data()
@@ -126,18 +126,18 @@ def _update(context: Context, base: str) -> int:
                 0,
             ),
         )
-    nonce, key = _key_and_nonce(context, plain(status.get("nonce", "")))
+    nonce, key = _read_nonce_and_key(context, plain(status.get("nonce", "")))
     answer = context.call("Error posting unseal key", "PUT", f"{base}/{verb}", {"key": key, "nonce": nonce}).data()
     if not answer.get("complete"):
         current = context.call("Error getting rekey status", "GET", f"{base}/{step}").data()
-        return _print(context, current)
+        return _print_status(context, current)
     if is_verification:
         context.streams.line("Success! Rekey verification completed; the new keys are now active.")
         return OK
     return print_once(context, lambda shown: _print_keys(shown, status, answer))
 
 
-def _key_and_nonce(context: Context, current: str) -> tuple[str, str]:
+def _read_nonce_and_key(context: Context, current: str) -> tuple[str, str]:
     """Return the nonce and the key share. A share passed as an argument requires an explicit `-nonce`."""
     nonce = context.flags.text("nonce")
     if context.arguments:
@@ -154,7 +154,7 @@ def _key_and_nonce(context: Context, current: str) -> tuple[str, str]:
         raise UsageFailed(NO_TERMINAL.format(error=error)) from error
 
 
-def _print(context: Context, status: Body) -> int:
+def _print_status(context: Context, status: Body) -> int:
     if context.format != "table":
         return print_value(context, status)
     rows = [("Nonce", plain(status.get("nonce", ""))), ("Started", plain(bool(status.get("started"))))]
@@ -179,8 +179,8 @@ def _print(context: Context, status: Body) -> int:
 def _print_keys(context: Context, status: Body, answer: Body) -> int:
     if context.format != "table":
         return print_value(context, answer)
-    keys = _texts(answer.get("keys_base64"))
-    fingerprints = _texts(answer.get("pgp_fingerprints"))
+    keys = _coerce_strings(answer.get("keys_base64"))
+    fingerprints = _coerce_strings(answer.get("pgp_fingerprints"))
     context.streams.line()
     for index, key in enumerate(keys):
         mark = f" fingerprint: {fingerprints[index]}; value" if index < len(fingerprints) else ""
@@ -189,7 +189,7 @@ def _print_keys(context: Context, status: Body, answer: Body) -> int:
     if not keys:
         context.streams.line("\n" + DONE_WITHOUT_SHARES)
         return OK
-    kind = _kind(context)
+    kind = _parse_target(context)
     counts = {"shares": plain(status.get("n", 0)), "threshold": plain(status.get("t", 0)), "kind": kind}
     more = UNSEALS if kind == "unseal" else ""
     if answer.get("verification_required"):
@@ -202,7 +202,7 @@ def _print_keys(context: Context, status: Body, answer: Body) -> int:
     return OK
 
 
-def _texts(value: Any) -> list[str]:
+def _coerce_strings(value: Any) -> list[str]:
     return [str(item) for item in value] if isinstance(value, list) else []
 
 
@@ -212,7 +212,7 @@ REKEY: Final = Command(
 
     $ vault operator rekey -init -key-shares=5 -key-threshold=3
     $ vault operator rekey""",
-    _run,
+    _run_rekey,
     flags=(
         FORMAT,
         Flag("cancel", "Stop the rekey in progress.", kind="bool", section=_COMMON),

@@ -47,19 +47,19 @@ def options_of(context: Context) -> ServerOptions:
     )
 
 
-def _run(context: Context) -> int:
+def _run_server(context: Context) -> int:
     options = options_of(context)
     for name in _WITHOUT_EFFECT:
         if context.flags.given(name):
             context.streams.note(f"WARNING! -{name} has no effect in this version.")
     gc.disable()  # needless collections took a fifth of the load time; `tuning.settle` reenables them
     try:
-        return int(_load()(options))
+        return int(_import_server()(options))
     finally:
         gc.enable()
 
 
-def _load() -> Callable[[ServerOptions], int]:
+def _import_server() -> Callable[[ServerOptions], int]:
     try:
         run: Callable[[ServerOptions], int] = import_module("strongroom_node.server").run
     except ModuleNotFoundError as error:
@@ -76,7 +76,7 @@ must be initialized once with "operator init".
     $ vault server -dev -dev-root-token-id=root
 
 With -dev it keeps everything in memory, is unsealed, and is not safe for anything real.""",
-    _run,
+    _run_server,
     flags=(
         Flag(
             "config",

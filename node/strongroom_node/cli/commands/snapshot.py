@@ -33,7 +33,7 @@ TOKENS: Final = (
 _KNOWN: Final = {"created": "of", "cluster_name": "of the cluster", "index": "with the index"}
 
 
-def _path(context: Context, missing: str = "Output file name is required") -> str:
+def _require_path(context: Context, missing: str = "Output file name is required") -> str:
     if len(context.arguments) != 1:
         raise UsageFailed(f"Incorrect arguments (expected 1, got {len(context.arguments)})")
     path = context.arguments[0]
@@ -42,16 +42,16 @@ def _path(context: Context, missing: str = "Output file name is required") -> st
     return path
 
 
-def _save(context: Context) -> int:
+def _save_snapshot(context: Context) -> int:
     """Stream the snapshot to a temporary file and verify it before renaming, so that no backup is ever partial."""
-    path = _path(context)
+    path = _require_path(context)
     partial = f"{path}.incomplete"
     try:
         with Progress(context.streams.stderr) as progress:
-            _receive(context, partial, progress)
+            _download_snapshot(context, partial, progress)
             _read(partial, progress)
         os.replace(partial, path)  # noqa: PTH105
-        _sync_folder(os.path.dirname(os.path.abspath(path)))  # noqa: PTH100, PTH120  -- pathlib costs 5 ms
+        _sync_directory(os.path.dirname(os.path.abspath(path)))  # noqa: PTH100, PTH120  -- pathlib costs 5 ms
     except DryRun:
         raise
     except ArchiveBroken as error:
@@ -64,19 +64,19 @@ def _save(context: Context) -> int:
     return OK
 
 
-def _receive(context: Context, partial: str, progress: Progress) -> None:
+def _download_snapshot(context: Context, partial: str, progress: Progress) -> None:
     with context.client().open("GET", "sys/storage/raft/snapshot") as response:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(partial)  # noqa: PTH108
         descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:
-            _fill(descriptor, response, progress)
+            _write_response(descriptor, response, progress)
         except BaseException:  # interrupts too: a partial file must not fill the disk
             os.unlink(partial)  # noqa: PTH108
             raise
 
 
-def _fill(descriptor: int, response: HTTPResponse, progress: Progress) -> None:
+def _write_response(descriptor: int, response: HTTPResponse, progress: Progress) -> None:
     size = 0
     with os.fdopen(descriptor, "wb") as file:
         for data in parts(lambda: response.read(CHUNK_BYTES)):
@@ -97,7 +97,7 @@ def _read(path: str, progress: Progress, counter: KeyCounter | None = None) -> A
         return read_archive(file, lambda done: progress.show("Checking", done, whole), take_state)
 
 
-def _sync_folder(folder: str) -> None:
+def _sync_directory(folder: str) -> None:
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(handle)
@@ -105,8 +105,8 @@ def _sync_folder(folder: str) -> None:
         os.close(handle)
 
 
-def _restore(context: Context) -> int:
-    path = _path(context)
+def _restore_snapshot(context: Context) -> int:
+    path = _require_path(context)
     suffix = "snapshot-force" if context.flags.on("force") else "snapshot"
     try:
         with open(path, "rb") as file, Progress(context.streams.stderr) as progress:  # noqa: PTH123
@@ -133,9 +133,9 @@ def _restore(context: Context) -> int:
     return OK
 
 
-def _inspect(context: Context) -> int:
+def _inspect_snapshot(context: Context) -> int:
     """Show the contents of a snapshot file. No server is needed."""
-    path = _path(context, "Snapshot file name is required")
+    path = _require_path(context, "Snapshot file name is required")
     counter = _create_counter(context)
     try:
         with Progress(context.streams.stderr) as progress:
@@ -163,7 +163,7 @@ def _inspect(context: Context) -> int:
         "Cluster Name": meta.get("cluster_name"),
         "Cluster ID": meta.get("cluster_id"),
         "Seal": seal.get("type") if isinstance(seal, dict) else None,
-        "Servers": ", ".join(_servers(meta)) or None,
+        "Servers": ", ".join(_list_server_ids(meta)) or None,
         "Sums": "right, with a seal" if archive.has_seal else "right, without a seal",
     }
     shown = [[name, plain(value)] for name, value in rows.items() if value is not None]
@@ -171,7 +171,7 @@ def _inspect(context: Context) -> int:
     keys = meta.get("keys")
     if isinstance(keys, dict) and keys:
         context.streams.line()
-        context.streams.line(table(["Key Name", "Count", "Size"], list(_counts(keys))))
+        context.streams.line(table(["Key Name", "Count", "Size"], list(_format_key_counts(keys))))
     return OK
 
 
@@ -187,7 +187,7 @@ def _create_counter(context: Context) -> KeyCounter | None:
     return KeyCounter(flags.number("depth") if flags.given("depth") else 2, flags.text("filter"))
 
 
-def _servers(meta: dict[str, Any]) -> list[str]:
+def _list_server_ids(meta: dict[str, Any]) -> list[str]:
     configuration = meta.get("configuration")
     servers: Any = None
     if isinstance(configuration, dict):
@@ -195,7 +195,7 @@ def _servers(meta: dict[str, Any]) -> list[str]:
     return [str(server.get("node_id") or server.get("ID")) for server in servers or () if isinstance(server, dict)]
 
 
-def _counts(keys: dict[str, Any]) -> Any:
+def _format_key_counts(keys: dict[str, Any]) -> Any:
     for name, count in sorted(keys.items()):
         if isinstance(count, dict):
             yield [name, str(count.get("records", "")), readable(int(count.get("bytes") or 0))]
@@ -206,7 +206,7 @@ SAVE: Final = Command(
     """Saves everything in storage, encrypted as it is there, to a file. The file is checked before it gets its name.
 
     $ vault operator raft snapshot save backup.snap""",
-    _save,
+    _save_snapshot,
     flags=(FORMAT,),
     arguments_max=MANY,
     completes="files",
@@ -216,7 +216,7 @@ RESTORE: Final = Command(
     """Puts a snapshot back in the place of everything in storage.
 
     $ vault operator raft snapshot restore backup.snap""",
-    _restore,
+    _restore_snapshot,
     flags=(
         FORMAT,
         Flag("force", "Even if it was made with other unseal keys.", kind="bool", aliases=("f",)),
@@ -229,7 +229,7 @@ INSPECT: Final = Command(
     """Checks the file of a snapshot and shows what it holds. Needs no server.
 
     $ vault operator raft snapshot inspect backup.snap""",
-    _inspect,
+    _inspect_snapshot,
     flags=(
         FORMAT,
         Flag("depth", "Group keys by so many path segments: 1 if omitted, 2 with -filter, 0 for each key.", kind="int"),

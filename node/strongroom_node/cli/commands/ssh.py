@@ -21,7 +21,7 @@ KEYS: Final = ("id_rsa", "id_ed25519", "id_ecdsa")
 _EXTENSIONS: Final = ("agent-forwarding", "port-forwarding", "pty", "user-rc", "X11-forwarding")
 
 
-def _run(context: Context) -> int:
+def _run_ssh(context: Context) -> int:
     target, *options = context.arguments
     user, _, host = target.rpartition("@")
     user = user or getpass.getuser()
@@ -29,25 +29,25 @@ def _run(context: Context) -> int:
         raise UsageFailed(f"{target} is no host: name one as ubuntu@10.0.0.5, and options of ssh behind it")
     match context.flags.text("mode").lower():
         case "ca":
-            return _with_certificate(context, user, host, options)
+            return _connect_with_certificate(context, user, host, options)
         case "otp":
-            return _with_password(context, user, host, options)
+            return _connect_with_otp(context, user, host, options)
         case mode:
             raise UsageFailed(f'-mode must be "ca" or "otp", as the role is{f", not {mode}" if mode else ""}')
 
 
-def _mount(context: Context) -> str:
+def _get_mount_point(context: Context) -> str:
     return context.flags.text("mount-point").strip("/")
 
 
 # --- CA mode: a certificate for the user's key
 
 
-def _with_certificate(context: Context, user: str, host: str, options: Sequence[str]) -> int:
+def _connect_with_certificate(context: Context, user: str, host: str, options: Sequence[str]) -> int:
     role = context.flags.text("role")
     if not role:
         raise UsageFailed("-role is needed to have a key signed")
-    private, public = _key_files(context)
+    private, public = _find_key_files(context)
     try:
         key = read_file(public).decode()
     except ValueError as error:
@@ -58,22 +58,22 @@ def _with_certificate(context: Context, user: str, host: str, options: Sequence[
         "cert_type": "user",
         "extensions": {f"permit-{name}": "" for name in _EXTENSIONS},
     }
-    reply = context.call(f"Error signing {public}", "PUT", f"{_mount(context)}/sign/{role}", body)
+    reply = context.call(f"Error signing {public}", "PUT", f"{_get_mount_point(context)}/sign/{role}", body)
     if context.flags.on("no-exec"):
         return print_secret(context, reply.secret())
     with tempfile.TemporaryDirectory(prefix="strongroom-ssh-") as folder:
-        certificate = _write(folder, "certificate", _text(reply, "signed_key"))
+        certificate = _write_file(folder, "certificate", _get_field(reply, "signed_key"))
         known, strict = context.flags.text("user-known-hosts-file"), context.flags.text("strict-host-key-checking")
         if authority := context.flags.text("host-key-mount-point").strip("/"):
             answer = context.call("Error reading the host authority", "GET", f"{authority}/config/ca")
             names = context.flags.text("host-key-hostnames")
-            known = _write(folder, "known_hosts", f"@cert-authority {names} {_text(answer, 'public_key')}")
+            known = _write_file(folder, "known_hosts", f"@cert-authority {names} {_get_field(answer, 'public_key')}")
             strict = "yes"
-        given = ["-i", private, "-o", f"CertificateFile={certificate}", *_hosts(known, strict)]
-        return _started([context.flags.text("ssh-executable"), *given, f"{user}@{host}", *options])
+        given = ["-i", private, "-o", f"CertificateFile={certificate}", *_build_host_key_options(known, strict)]
+        return _run_program([context.flags.text("ssh-executable"), *given, f"{user}@{host}", *options])
 
 
-def _key_files(context: Context) -> tuple[str, str]:
+def _find_key_files(context: Context) -> tuple[str, str]:
     """Return the private and public key paths from the flags, or else those of the first default key that exists."""
     folder = os.path.join(context.environment.get("HOME", ""), ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
     paths = [os.path.join(folder, name) for name in KEYS]  # noqa: PTH118
@@ -82,7 +82,7 @@ def _key_files(context: Context) -> tuple[str, str]:
     return context.flags.text("private-key-path") or public.removesuffix(".pub"), public
 
 
-def _write(folder: str, name: str, text: str) -> str:
+def _write_file(folder: str, name: str, text: str) -> str:
     path = os.path.join(folder, name)  # noqa: PTH118  -- pathlib costs 5 ms
     with open(path, "w", encoding="utf-8") as file:  # noqa: PTH123
         file.write(text.rstrip("\n") + "\n")
@@ -92,15 +92,17 @@ def _write(folder: str, name: str, text: str) -> str:
 # --- OTP mode: a one-time password that the host verifies with the server
 
 
-def _with_password(context: Context, user: str, host: str, options: Sequence[str]) -> int:
-    address = _address(host)
-    role = context.flags.text("role") or _role_for(context, address)
+def _connect_with_otp(context: Context, user: str, host: str, options: Sequence[str]) -> int:
+    address = _resolve_host(host)
+    role = context.flags.text("role") or _look_up_role(context, address)
     body = {"username": user, "ip": address}
-    reply = context.call("Error making a password", "PUT", f"{_mount(context)}/creds/{role}", body)
+    reply = context.call("Error making a password", "PUT", f"{_get_mount_point(context)}/creds/{role}", body)
     if context.flags.on("no-exec"):
         return print_secret(context, reply.secret())
-    password = _text(reply, "key")
-    hosts = _hosts(context.flags.text("user-known-hosts-file"), context.flags.text("strict-host-key-checking"))
+    password = _get_field(reply, "key")
+    hosts = _build_host_key_options(
+        context.flags.text("user-known-hosts-file"), context.flags.text("strict-host-key-checking")
+    )
     words = [context.flags.text("ssh-executable"), *hosts, f"{user}@{host}", *options]
     import shutil
 
@@ -108,21 +110,23 @@ def _with_password(context: Context, user: str, host: str, options: Sequence[str
     if helper is None:
         context.streams.note("Type this password when ssh asks for it; sshpass, if it were installed, would type it.")
         context.streams.note(password)
-        return _started(words)
-    with _pipe(password) as end:
-        return _started([helper, f"-d{end}", *words], (end,))
+        return _run_program(words)
+    with _open_secret_pipe(password) as end:
+        return _run_program([helper, f"-d{end}", *words], (end,))
 
 
-def _address(host: str) -> str:
+def _resolve_host(host: str) -> str:
     try:
         return str(socket.getaddrinfo(host.strip("[]"), None)[0][4][0])
     except OSError as error:
         raise CommandFailed(f"{host} cannot be resolved: {error.strerror}") from error
 
 
-def _role_for(context: Context, address: str) -> str:
+def _look_up_role(context: Context, address: str) -> str:
     """Return the only role that matches an IP address. Raises UsageFailed if there are none or several."""
-    answer = context.call("Error looking for a role", "PUT", f"{_mount(context)}/lookup", {"ip": address}).data()
+    answer = context.call(
+        "Error looking for a role", "PUT", f"{_get_mount_point(context)}/lookup", {"ip": address}
+    ).data()
     roles = [str(name) for name in answer.get("roles") or ()]
     if len(roles) != 1:
         found = f"several roles reach {address}: {', '.join(roles)}" if roles else f"no role reaches {address}"
@@ -131,7 +135,7 @@ def _role_for(context: Context, address: str) -> str:
 
 
 @contextmanager
-def _pipe(text: str) -> Iterator[int]:
+def _open_secret_pipe(text: str) -> Iterator[int]:
     """Yield the read end of a pipe that passes a secret to a child process. Arguments would be visible to all users."""
     end, start = os.pipe()
     try:
@@ -145,12 +149,12 @@ def _pipe(text: str) -> Iterator[int]:
 # --- Running ssh
 
 
-def _hosts(known: str, strict: str) -> list[str]:
+def _build_host_key_options(known: str, strict: str) -> list[str]:
     given = (("UserKnownHostsFile", known), ("StrictHostKeyChecking", strict))
     return [word for name, value in given if value for word in ("-o", f"{name}={value}")]
 
 
-def _started(words: Sequence[str], files: tuple[int, ...] = ()) -> int:
+def _run_program(words: Sequence[str], files: tuple[int, ...] = ()) -> int:
     """Run a program in this terminal and return its exit code. Interrupts are left to that program to handle."""
     import subprocess
 
@@ -166,7 +170,7 @@ def _started(words: Sequence[str], files: tuple[int, ...] = ()) -> int:
         raise CommandFailed(f"{words[0]} cannot be started: {(error.strerror or '').lower()}") from error
 
 
-def _text(reply: Reply, name: str) -> str:
+def _get_field(reply: Reply, name: str) -> str:
     return str(reply.data().get(name) or "")
 
 
@@ -177,7 +181,7 @@ SSH: Final = Command(
 
     $ vault ssh -mode=ca -role=ops ubuntu@web-1
     $ vault ssh -mode=otp -role=otp ubuntu@10.0.0.5 -p 2222""",
-    _run,
+    _run_ssh,
     flags=(
         *OUTPUT,
         Flag("mode", 'The kind of the role: "ca" or "otp".'),

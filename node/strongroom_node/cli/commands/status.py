@@ -103,7 +103,7 @@ def status_rows(status: Body) -> list[tuple[str, str]]:
     if status.get("sealed"):
         rows.append((f"Unseal {prefix}Progress".replace("  ", " "), f"{cell('progress')}/{cell('t')}"))
         rows.append((f"Unseal {prefix}Nonce".replace("  ", " "), cell("nonce")))
-    rows += [*_trouble_rows(status), ("Version", cell("version")), ("Build Date", cell("build_date"))]
+    rows += [*_build_seal_condition_rows(status), ("Version", cell("version")), ("Build Date", cell("build_date"))]
     rows.append(("Storage Type", cell("storage_type")))
     if status.get("cluster_name"):
         rows += [("Cluster Name", cell("cluster_name")), ("Cluster ID", cell("cluster_id"))]
@@ -111,7 +111,7 @@ def status_rows(status: Body) -> list[tuple[str, str]]:
         rows.append(("Removed From Cluster", "true"))
     rows.append(("HA Enabled", cell("ha_enabled")))
     if status.get("ha_enabled") and not status.get("sealed"):
-        rows += _ha_rows(status)
+        rows += _build_ha_rows(status)
     for key, title in (
         ("raft_committed_index", "Raft Committed Index"),
         ("raft_applied_index", "Raft Applied Index"),
@@ -122,7 +122,7 @@ def status_rows(status: Body) -> list[tuple[str, str]]:
     return rows
 
 
-def _trouble_rows(status: Body) -> list[tuple[str, str]]:
+def _build_seal_condition_rows(status: Body) -> list[tuple[str, str]]:
     """Return the rows that report a seal migration or an unavailable seal."""
     rows = [("Seal Migration in Progress", "true")] if status.get("migration") else []
     if isinstance(unavailable := status.get("seal_unavailable"), dict):
@@ -131,7 +131,7 @@ def _trouble_rows(status: Body) -> list[tuple[str, str]]:
     return rows
 
 
-def _ha_rows(status: Body) -> list[tuple[str, str]]:
+def _build_ha_rows(status: Body) -> list[tuple[str, str]]:
     rows = [("HA Cluster", str(status.get("leader_cluster_address") or "n/a"))]
     if status.get("is_self"):
         return [*rows, ("HA Mode", "active"), ("Active Since", plain(status.get("active_time", "")))]
@@ -143,10 +143,10 @@ def _ha_rows(status: Body) -> list[tuple[str, str]]:
     return rows
 
 
-def _run(context: Context) -> int:
+def _run_status(context: Context) -> int:
     status = read_status(context)
     print_status(context, status)
     return SERVER_ERROR if status.get("sealed") else OK
 
 
-STATUS: Final = Command("[options]", HELP, _run, flags=(FORMAT,))
+STATUS: Final = Command("[options]", HELP, _run_status, flags=(FORMAT,))

@@ -12,7 +12,7 @@ from strongroom_node.client.durations import SECOND
 ACCESSOR: Final = Flag("accessor", "The argument is an accessor, not a token.", kind="bool")
 
 
-def _lookup(context: Context) -> int:
+def _look_up_token(context: Context) -> int:
     doing = "Error looking up token"
     is_accessor = context.flags.on("accessor")
     if is_accessor and not context.arguments:
@@ -27,7 +27,7 @@ def _lookup(context: Context) -> int:
     return print_secret(context, reply.secret())
 
 
-def _renew(context: Context) -> int:
+def _renew_token(context: Context) -> int:
     doing, increment = "Error renewing token", context.flags.number("increment") // SECOND
     target = context.arguments[0].strip() if context.arguments else None
     if target is None:
@@ -61,7 +61,7 @@ def _check_revoke(context: Context) -> None:
         raise UsageFailed(f"Invalid mode: {mode}")
 
 
-def _revoke(context: Context) -> int:
+def _revoke_token(context: Context) -> int:
     _check_revoke(context)
     flags, given = context.flags, [argument.strip() for argument in context.arguments]
     mode, is_accessor, is_self = flags.text("mode"), flags.on("accessor"), flags.on("self")
@@ -79,7 +79,7 @@ def _revoke(context: Context) -> int:
     return OK
 
 
-def _capabilities(context: Context) -> int:
+def _show_capabilities(context: Context) -> int:
     *token, path = context.arguments
     doing = "Error listing capabilities"
     if context.flags.on("accessor"):
@@ -104,7 +104,7 @@ LOOKUP: Final = Command(
 
     $ vault token lookup
     $ vault token lookup -accessor 9793c9b3-e04a-46f3-e7b8-748d7da248da""",
-    _lookup,
+    _look_up_token,
     flags=(FORMAT, ACCESSOR),
     arguments_max=1,
 )
@@ -113,7 +113,7 @@ RENEW: Final = Command(
     """Extends a token's life; that of the token in use without an argument.
 
     $ vault token renew -increment=30m""",
-    _renew,
+    _renew_token,
     flags=(
         FORMAT,
         ACCESSOR,
@@ -128,7 +128,7 @@ REVOKE: Final = Command(
 
     $ vault token revoke -self
     $ vault token revoke -accessor 9793c9b3-e04a-46f3-e7b8-748d7da248da""",
-    _revoke,
+    _revoke_token,
     flags=(
         ACCESSOR,
         Flag(
@@ -145,7 +145,7 @@ CAPABILITIES: Final = Command(
     """Shows what a token may do on a path; the token in use without a TOKEN.
 
     $ vault token capabilities secret/data/app""",
-    _capabilities,
+    _show_capabilities,
     flags=(FORMAT, ACCESSOR),
     arguments_min=1,
     arguments_max=2,

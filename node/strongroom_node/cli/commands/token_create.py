@@ -9,7 +9,7 @@ from strongroom_node.cli.output import print_secret
 from strongroom_node.client.durations import format_duration
 
 
-def _run(context: Context) -> int:
+def _create_token(context: Context) -> int:
     flags = context.flags
     body: dict[str, Any] = {}
     if flags.text("id"):
@@ -42,7 +42,7 @@ CREATE: Final = Command(
 
     $ vault token create -policy=app -ttl=1h
     $ vault token create -role=ci""",
-    _run,
+    _create_token,
     flags=(
         *OUTPUT,
         Flag("display-name", "A name that shows in logs and lookups."),

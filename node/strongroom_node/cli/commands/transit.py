@@ -12,28 +12,28 @@ from strongroom_node.cli.failures import CommandFailed, UsageFailed
 from strongroom_node.cli.streams import read_file
 
 
-def _import(context: Context) -> int:
-    return _send(context, "import")
+def _import_key(context: Context) -> int:
+    return _send_wrapped_key(context, "import")
 
 
 def _import_version(context: Context) -> int:
-    return _send(context, "import_version")
+    return _send_wrapped_key(context, "import_version")
 
 
-def _send(context: Context, action: str) -> int:
+def _send_wrapped_key(context: Context, action: str) -> int:
     path, given, *options = context.arguments
     mount, keys, name = path.strip("/").rpartition("/keys/")
     if not (mount and keys and name) or "/" in name:
         raise UsageFailed(f"{path} is no transit key: name one as transit/keys/orders")
     data = parse_data(options, context.streams)
-    key = _key(context, given)
+    key = _read_key_material(context, given)
     public = context.call("Error reading the wrapping key", "GET", f"{mount}/wrapping_key").data()
-    body = {**data, "ciphertext": _wrapped(key, str(public.get("public_key"))), "hash_function": "SHA256"}
+    body = {**data, "ciphertext": _wrap_key(key, str(public.get("public_key"))), "hash_function": "SHA256"}
     target = f"{mount}/keys/{name}/{action}"
     return written(context, context.call("Error importing the key", "PUT", target, body).secret(), target)
 
 
-def _key(context: Context, given: str) -> bytes:
+def _read_key_material(context: Context, given: str) -> bytes:
     try:
         if given == "-":
             text = context.streams.read_bytes()
@@ -46,7 +46,7 @@ def _key(context: Context, given: str) -> bytes:
         raise UsageFailed(f"Error reading the key: {error}") from error
 
 
-def _wrapped(key: bytes, wrapping_key: str) -> str:
+def _wrap_key(key: bytes, wrapping_key: str) -> str:
     """Encrypt an ephemeral AES key with the server's RSA key (OAEP), and wrap `key` with the AES key (RFC 5649)."""
     from cryptography.hazmat.primitives import hashes, serialization
     from cryptography.hazmat.primitives.asymmetric import padding, rsa
@@ -72,7 +72,7 @@ options are those of the API, such as the type.
 
     $ openssl rand -base64 32 > orders.key
     $ vault transit import transit/keys/orders @orders.key type=aes256-gcm96""",
-    _import,
+    _import_key,
     arguments_min=2,
     arguments_max=MANY,
 )

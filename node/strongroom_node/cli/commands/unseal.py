@@ -35,28 +35,28 @@ DROPPED: Final = (
 )
 
 
-def _unseal(context: Context) -> int:
+def _unseal_server(context: Context) -> int:
     flags = context.flags
     if flags.on("reset"):
         seal = context.call("Error resetting unseal process", "PUT", "sys/unseal", {"reset": True}).data()
     else:
-        seal = _hand_in(context, {"key": _key(context), "reset": False, "migrate": flags.on("migrate")})
+        seal = _submit_share(context, {"key": _read_share(context), "reset": False, "migrate": flags.on("migrate")})
     leader = leader_status(context, is_sealed=bool(seal.get("sealed")))
     print_status(context, join_status(seal, leader))
     return OK
 
 
-def _hand_in(context: Context, body: Body) -> Body:
+def _submit_share(context: Context, body: Body) -> Body:
     """Submit a key share, and explain ambiguous outcomes on standard error."""
     doing = "Error unsealing"
-    before = 0 if context.client().is_dry else _progress(context, doing)
+    before = 0 if context.client().is_dry else _read_progress(context, doing)
     try:
         seal = context.call(doing, "PUT", "sys/unseal", body).data()
     except CommandFailed as error:
         if "Vault is not initialized" in str(error):
             raise CommandFailed(f"{error}\n\n{wrap(NOT_INVITED, 0)}") from error
         is_removed = "was removed from its cluster" in str(error)
-        if before and error.status and not is_removed and not _progress(context, doing):
+        if before and error.status and not is_removed and not _read_progress(context, doing):
             raise CommandFailed(f"{error}\n\n{wrap(DROPPED, 0)}") from error
         raise
     if before and seal.get("sealed"):
@@ -67,7 +67,7 @@ def _hand_in(context: Context, body: Body) -> Body:
     return seal
 
 
-def _progress(context: Context, doing: str) -> int:
+def _read_progress(context: Context, doing: str) -> int:
     """Return the number of shares that the server has received, or 0 on an error response."""
     try:
         return int(context.call(doing, "GET", "sys/seal-status").data().get("progress") or 0)
@@ -77,7 +77,7 @@ def _progress(context: Context, doing: str) -> int:
         raise
 
 
-def _key(context: Context) -> str:
+def _read_share(context: Context) -> str:
     if context.arguments:
         return context.streams.text_of(context.arguments[0]).strip()
     if context.flags.on("non-interactive"):
@@ -88,7 +88,7 @@ def _key(context: Context) -> str:
         raise UsageFailed(NO_TERMINAL.format(error=error)) from error
 
 
-def _seal(context: Context) -> int:
+def _seal_server(context: Context) -> int:
     context.call("Error sealing", "PUT", "sys/seal")
     context.streams.line("Success! Vault is sealed.")
     return OK
@@ -127,7 +127,7 @@ where the shell's history and the process list can see it. "-" reads it from sta
 input.
 
     $ vault operator unseal""",
-    _unseal,
+    _unseal_server,
     flags=(
         FORMAT,
         Flag("migrate", "The keys are those of the seal the server moves away from.", kind="bool"),
@@ -135,5 +135,7 @@ input.
     ),
     arguments_max=1,
 )
-SEAL: Final = Command("[options]", "Seals the server: it forgets its keys and answers no one until unsealed.", _seal)
+SEAL: Final = Command(
+    "[options]", "Seals the server: it forgets its keys and answers no one until unsealed.", _seal_server
+)
 STEP_DOWN: Final = Command("[options]", "Makes the active node stand back, so that another takes over.", _step_down)

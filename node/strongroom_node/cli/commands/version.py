@@ -19,12 +19,12 @@ Version tracking was added in 1.9.0. Earlier versions have not been tracked.
 """
 
 
-def _version(context: Context) -> int:
+def _print_version(context: Context) -> int:
     context.streams.line(version_line())
     return OK
 
 
-def _history(context: Context) -> int:
+def _print_version_history(context: Context) -> int:
     reply = context.call("Error listing version history", "GET", "sys/version-history", query={"list": "true"})
     data = reply.data()
     keys, info = data.get("keys"), data.get("key_info")
@@ -43,10 +43,10 @@ def _history(context: Context) -> int:
     return OK
 
 
-VERSION: Final = Command("", "Prints the version of this program.", _version, has_client=False)
+VERSION: Final = Command("", "Prints the version of this program.", _print_version, has_client=False)
 VERSION_HISTORY: Final = Command(
     "[options]",
     "Prints the versions the server has run, and since when.",
-    _history,
+    _print_version_history,
     flags=(FORMAT,),
 )
