@@ -1,4 +1,4 @@
-"""The server process: from flags and configuration to a running node, and to its end."""
+"""The server process: from flags and configuration to a running node, through to shutdown."""
 
 from strongroom_node.server.start import run
 

@@ -1,4 +1,4 @@
-"""What a server prints while it starts and ends. Pure; the marks that tools look for are Vault's."""
+"""The server's startup and shutdown output. No I/O. The markers that tools match are Vault's."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -14,7 +14,7 @@ _TITLE_COLUMNS: Final = 24
 
 
 def configuration_text(rows: Mapping[str, str]) -> str:
-    """The block of settings: sorted, titles aligned to the right."""
+    """Format the configuration block, sorted, with right-aligned titles."""
     lines = [f"{title:>{_TITLE_COLUMNS}}: {value}" for title, value in sorted(rows.items())]
     return "\n".join(["==> Vault server configuration:", "", *lines, ""])
 
@@ -22,7 +22,7 @@ def configuration_text(rows: Mapping[str, str]) -> str:
 def configuration_rows(
     config: ServerConfig, environment_names: list[str], python_version: str, *, is_locked: bool
 ) -> dict[str, str]:
-    """The rows of that block. Of environment variables it has the names only, as their values may be secrets."""
+    """Return the rows of the configuration block. Environment variables appear by name only: values may be secret."""
     rows = {
         "Api Address": config.api_addr,
         "Cluster Address": config.cluster_addr,
@@ -40,7 +40,7 @@ def configuration_rows(
 
 
 def listener_text(listener: ListenerConfig, default_seconds: float) -> str:
-    """One listener in one line."""
+    """Describe a listener on one line."""
     shown = {"addr": listener.address}
     if listener.type == "tcp":
         shown["cluster address"] = listener.cluster_address
@@ -52,7 +52,7 @@ def listener_text(listener: ListenerConfig, default_seconds: float) -> str:
 
 
 def go_duration(seconds: float) -> str:
-    """Seconds as Go prints a duration: `1m30s`."""
+    """Format seconds as Go prints a duration: `1m30s`."""
     whole = int(seconds)
     hours, minutes, rest = whole // 3600, whole % 3600 // 60, whole % 60
     if hours:
@@ -61,7 +61,7 @@ def go_duration(seconds: float) -> str:
 
 
 def development_text(address: str, unseal_key: str, root_token: str, ca_file: str = "") -> str:
-    """The addresses and keys of a development server, with a warning."""
+    """Return the dev server's banner: its address, unseal key and root token, with a warning."""
     exports = [f"    $ export VAULT_ADDR='{address}'"]
     if ca_file:
         exports.append(f"    $ export VAULT_CACERT='{ca_file}'")

@@ -1,7 +1,7 @@
-"""Certificates of listeners that this cluster signs itself, by a role of a `pki` mount.
+"""Listener certificates that this cluster signs itself, through a role of a `pki` mount.
 
-Each listener has one file, with its key, its certificate and the chain: a sealed node serves with it, and after a crash
-there is the old pair or the new one. The key is made here and leaves the node in no request.
+Each listener has one file with its key, certificate and chain. A sealed node serves from that file, and a crash leaves
+either the old pair or the new one. The private key is generated locally and is never part of a request.
 """
 
 import asyncio
@@ -32,24 +32,25 @@ from strongroom_storage.errors import StorageError
 from strongroom_storage.files import replace_file
 
 POLICY: Final = "listener"
-"""The policy by which operators allow nodes to ask for their certificates."""
+"""The policy with which operators allow nodes to request their certificates."""
 
 TOKEN_SECONDS: Final = 60.0
-"""How long the token for one request lasts; the request may wait for an active node."""
+"""TTL of the token for one signing request, which may have to wait for an active node."""
 
 PAUSE_SECONDS_MIN: Final = 0.25
 PAUSE_SECONDS_MAX: Final = 60.0
 _LOOKS: Final = 60
-"""A certificate is looked at so often in its life, and at least once a minute."""
+"""Number of checks over a certificate's lifetime. It is also checked at least once a minute."""
 
 _COMMON_NAME_MAX: Final = 64
 _log = structlog.get_logger("server")
 
 
 def is_due(certificate: x509.Certificate, names: Sequence[str], now: float) -> bool:
-    """Whether another certificate is wanted: in the last third of its life, for other names, or if nobody signed it.
+    """Return whether a certificate is due for renewal.
 
-    No `names` stand for those that it has.
+    It is due in the last third of its lifetime, if it is self-signed, or if its SANs differ from `names`. Empty `names`
+    skips the SAN comparison.
     """
     begins, ends = (
         moment.timestamp() for moment in (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
@@ -62,13 +63,13 @@ def is_due(certificate: x509.Certificate, names: Sequence[str], now: float) -> b
 
 
 def pause_after(certificate: x509.Certificate) -> float:
-    """Seconds until it is looked at again."""
+    """Return the number of seconds until the certificate's next check."""
     life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
     return min(PAUSE_SECONDS_MAX, max(PAUSE_SECONDS_MIN, life.total_seconds() / _LOOKS))
 
 
 def keep_first(config: ListenerConfig) -> None:
-    """Make the file of a listener that has none, or a damaged one, with a certificate that nobody has signed.
+    """Create a self-signed bootstrap certificate for a `tls_pki_path` listener whose file is missing or corrupt.
 
     Raises TLSInvalid.
     """
@@ -87,34 +88,37 @@ def keep_first(config: ListenerConfig) -> None:
 
 
 class Renewal:
-    """Asks for the certificates of this node's listeners, as a client would: with a token, policies and the audit."""
+    """Renewal of this node's listener certificates.
+
+    Like a client's, its requests use a token, ACLs and the audit log.
+    """
 
     def __init__(self, core: Core, reload: Callable[[], bool], now: Callable[[], float] = time.time) -> None:
-        """`reload` has listeners read their files; `now` gives Unix seconds."""
+        """Initialize the renewal. `reload` makes the listeners reread their files; `now` returns Unix seconds."""
         self._core = core
         self._reload = reload
         self._now = now
         self._woken = asyncio.Event()
         self._asked: dict[str, tuple[str, ...]] = {}
-        """The names that were last asked for, by the file: a role may answer with others."""
+        """The names last requested, by certificate file. A role may issue a certificate with different names."""
 
     def wake(self) -> None:
-        """Look at once, as after a SIGHUP."""
+        """Trigger an immediate check, as after a SIGHUP."""
         self._woken.set()
 
     async def run(self, listeners: Callable[[], Sequence[ListenerConfig]]) -> None:
-        """Renew whatever is due, for ever."""
+        """Renew certificates as they become due. Runs until canceled."""
         while True:
             own = [config for config in listeners() if config.tls_pki_path and not config.tls_disable]
             pauses = [await self._tend(config) for config in own]
             with suppress(TimeoutError):
-                # Not `wait_for`: in Python 3.11 it loses a cancellation that comes together with a SIGHUP.
+                # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a SIGHUP.
                 async with asyncio.timeout(min(pauses, default=PAUSE_SECONDS_MAX)):
                     await self._woken.wait()
             self._woken.clear()
 
     async def _tend(self, config: ListenerConfig) -> float:
-        """Renew one certificate if need be. Seconds until the next look."""
+        """Renew one certificate if it is due, and return the seconds until the next check."""
         path = Path(config.tls_cert_file)
         held = kept_certificate(path)
         names = () if self._asked.get(config.tls_cert_file) == config.tls_pki_names else config.tls_pki_names
@@ -135,7 +139,7 @@ class Renewal:
         return pause_after(x509.load_pem_x509_certificate(text.encode()))
 
     async def _signed(self, config: ListenerConfig, key: ec.EllipticCurvePrivateKey) -> str:
-        """A certificate for a new key with its chain, in PEM. Raises RequestError or StorageError."""
+        """Request a certificate for a key, and return it with its chain as PEM. Raises RequestError or StorageError."""
         names = _general_names(config.tls_pki_names)
         csr = (
             x509.CertificateSigningRequestBuilder()
@@ -170,7 +174,7 @@ class Renewal:
 
 
 def kept_certificate(path: Path) -> x509.Certificate | None:
-    """The certificate of a file that has its key as well; None if there is no such file, or it is damaged."""
+    """Load the certificate from a file that also holds its key. Return None if the file is missing or corrupt."""
     try:
         content = path.read_bytes()
         certificate = x509.load_pem_x509_certificate(content)
@@ -181,7 +185,7 @@ def kept_certificate(path: Path) -> x509.Certificate | None:
 
 
 def _is_self_signed(certificate: x509.Certificate) -> bool:
-    """True if nobody else signed it; an authority may have the same name."""
+    """Check the signature, not only the names, because a CA may have the same subject."""
     try:
         certificate.verify_directly_issued_by(certificate)
     except (InvalidSignature, *UNREADABLE):
@@ -197,7 +201,7 @@ def _keep(path: Path, key: ec.EllipticCurvePrivateKey, certificates: str) -> Non
 
 
 def _subject(names: Sequence[str]) -> x509.Name:
-    """A common name has 64 characters at most; a longer one stands among the other names only."""
+    """Build a subject from the first name that fits a common name's 64 characters. Longer names are only SANs."""
     short = [name for name in names if len(name) <= _COMMON_NAME_MAX][:1]
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name) for name in short])
 

@@ -1,4 +1,4 @@
-"""Counts the processor cores that this process may use."""
+"""The number of CPU cores that this process may use."""
 
 import math
 import os
@@ -7,31 +7,31 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 WORKERS_MAX: Final = 7
-"""Of those that nobody asked for: beyond it the core process, which all of them ask, is the next limit."""
+"""Cap on the automatic worker count. Beyond it, the main process, which every worker calls, is the bottleneck."""
 
 _OWN: Final = Path("/proc/self/cgroup")
 _GROUPS: Final = Path("/sys/fs/cgroup")
 
 
 def usable_cores() -> int:
-    """Those that the scheduler may give it, and no more than its control group and those above it have the time of."""
+    """Return the number of cores in the CPU affinity mask, limited by the quotas of the cgroup and its ancestors."""
     return min(len(os.sched_getaffinity(0)), *(_share(files) for files in _quotas()))
 
 
 def spare_cores() -> int:
-    """How many workers a node has that was told nothing: one for each further core, but none on two.
+    """Return the default number of workers: one per additional core, but none on two cores.
 
-    There a worker gives a third more reads and takes a third of the writes; the second core has syncs, the kernel's
-    part of each request, and password hashing.
+    On two cores, a worker adds a third to read throughput but costs a third of write throughput. The second core is
+    needed for syncs, the kernel's share of each request, and password hashing.
     """
     cores = usable_cores()
     return min(cores - 1, WORKERS_MAX) if cores > 2 else 0
 
 
 def _quotas() -> Iterator[tuple[Path, ...]]:
-    """Files that may hold a quota: of this process' own group, as a systemd unit has one, up to the root's.
+    """Yield the files that may hold a CPU quota, from this process's cgroup (such as a systemd unit's) up to the root.
 
-    In a container the root is its own, and what is said of the group may be a path outside of it, which is not there.
+    In a container, the root is the container's own cgroup, and the reported path may lie outside it and not exist.
     """
     try:
         groups = _OWN.read_text().splitlines()
@@ -42,7 +42,7 @@ def _quotas() -> Iterator[tuple[Path, ...]]:
     unified = next((path for names, path in found if not names), "/")
     for folder in _upwards(_GROUPS, unified):
         yield (folder / "cpu.max",)
-    for folder in _upwards(_GROUPS / "cpu", place or "/"):  # the first version of control groups
+    for folder in _upwards(_GROUPS / "cpu", place or "/"):  # cgroup v1
         yield folder / "cpu.cfs_quota_us", folder / "cpu.cfs_period_us"
 
 
@@ -53,9 +53,9 @@ def _upwards(root: Path, path: str) -> Iterator[Path]:
 
 
 def _share(files: tuple[Path, ...]) -> int:
-    """The cores that a quota pays for, rounded up; without one, more than there are."""
+    """Convert a quota to cores, rounded up. Without a quota, return more cores than any machine has."""
     try:
         quota, period = (int(part) for file in files for part in file.read_text().split())
-    except (OSError, ValueError):  # none is set: "max", or no such file
+    except (OSError, ValueError):  # no quota: "max", or no such file
         return 1 << 16
     return max(1, math.ceil(quota / period)) if quota > 0 and period > 0 else 1 << 16

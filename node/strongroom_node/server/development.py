@@ -1,4 +1,4 @@
-"""`server -dev`: a node in memory for trying things out, with TLS of its own making if wanted."""
+"""`server -dev`: an in-memory node for experiments, optionally with generated TLS certificates."""
 
 import datetime as dt
 import ipaddress
@@ -27,18 +27,18 @@ _TOKEN_CHARACTERS: Final = 24
 
 @dataclass(frozen=True, slots=True)
 class Certificates:
-    """Where a development server's certificates are."""
+    """The location of a dev server's certificates."""
 
     folder: Path
     is_temporary: bool
 
     @property
     def ca(self) -> Path:
-        """The file with the authority that clients must trust."""
+        """Return the path of the CA certificate that clients must trust."""
         return self.folder / CA_FILE
 
     def remove(self) -> None:
-        """Take away what was made in a temporary folder."""
+        """Delete the certificates and their directory if it is temporary."""
         if self.is_temporary:
             for name in (CA_FILE, CERTIFICATE_FILE, KEY_FILE):
                 (self.folder / name).unlink(missing_ok=True)
@@ -46,12 +46,12 @@ class Certificates:
 
 
 def random_root_token() -> str:
-    """A root token for a server that was given none."""
+    """Generate a root token for a dev server that was not given one."""
     return f"hvs.{random_base62(_TOKEN_CHARACTERS)}"
 
 
 def make_certificates(folder: str, names: Iterable[str]) -> Certificates:
-    """A CA and a certificate for the local host and `names`, into a folder; without one into a new temporary folder."""
+    """Generate a CA and a certificate for localhost and `names` in `folder`, or in a new temporary directory."""
     path = Path(folder) if folder else Path(tempfile.mkdtemp(prefix="vault-tls"))
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     now = dt.datetime.now(dt.UTC)
@@ -75,7 +75,7 @@ def make_certificates(folder: str, names: Iterable[str]) -> Certificates:
 
 
 def with_tls(config: ServerConfig, certificates: Certificates) -> ServerConfig:
-    """The configuration with TLS on its first listener."""
+    """Return the configuration with TLS enabled on its first listener."""
     first = replace(
         config.listeners[0],
         tls_disable=False,
@@ -95,7 +95,7 @@ def certificate_builder(
     *,
     is_ca: bool,
 ) -> x509.CertificateBuilder:
-    """What every certificate made here says, for a year."""
+    """Return a certificate builder with the common extensions and a validity of one year."""
     usage = x509.KeyUsage(
         digital_signature=True, key_cert_sign=is_ca, crl_sign=is_ca, content_commitment=False, key_encipherment=False,
         data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False,
@@ -122,7 +122,7 @@ def _names(more: Iterable[str]) -> list[str]:
 
 
 def general_name(name: str) -> x509.GeneralName:
-    """A host name or an address as certificates have it."""
+    """Convert a host name or IP address to a SAN entry."""
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
@@ -130,7 +130,7 @@ def general_name(name: str) -> x509.GeneralName:
 
 
 def _write(path: Path, data: bytes) -> None:
-    """Only the owner may read any of it."""
+    """Write a file that only its owner can read."""
     path.unlink(missing_ok=True)
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         file.write(data)

@@ -1,4 +1,4 @@
-"""Asks the kernel to keep keys out of core dumps and swap, and for enough open files."""
+"""Process hardening: keeps keys out of core dumps and swap, and raises the open file limit."""
 
 import asyncio
 import contextlib
@@ -17,12 +17,12 @@ _MCL_ONFAULT: Final = 4
 _CAP_IPC_LOCK: Final = 14
 
 FILES_RESERVED: Final = 192
-"""Descriptors for storage, logs, the cluster and libraries: without one a journal cannot go on, and the node ends."""
+"""File descriptors reserved for storage, logs, the cluster and libraries. If the journal gets none, the node exits."""
 
 _CONNECTIONS_MIN: Final = 16
 
 UNLOCK_SECONDS: Final = 60.0
-"""How often maps of the store, which may have grown, are unlocked again."""
+"""Interval at which the store's memory maps, which may have grown, are unlocked again."""
 
 
 class MemoryLockRefused(OSError):
@@ -30,13 +30,13 @@ class MemoryLockRefused(OSError):
 
 
 def forbid_dumps() -> None:
-    """No core dumps, and no debugger or `/proc/PID/mem` for others of the same user."""
+    """Disable core dumps, and block debuggers and `/proc/PID/mem` for other processes of the same user."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     _libc().prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
 
 
 def raise_file_limit() -> int:
-    """Raise the soft limit of open files to the hard one; how many of them connections may take."""
+    """Raise the soft limit on open files to the hard limit, and return how many are available for connections."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with contextlib.suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -49,7 +49,7 @@ def raise_file_limit() -> int:
 def require_lockable() -> None:
     """Raise MemoryLockRefused unless memory can be locked without a limit.
 
-    Under a limit the lock would hold at first, and then a larger map of the store would fail.
+    Under a limit, locking would succeed at first, but growing the store's memory map would fail later.
     """
     soft, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
     if soft != resource.RLIM_INFINITY and not _has_capability(_CAP_IPC_LOCK):
@@ -65,7 +65,10 @@ def lock_memory() -> None:
 
 
 def unlock_files(folder: Path) -> int:
-    """Unlock what is mapped from files below a folder; how many maps. They hold ciphertext and may exceed memory."""
+    """Unlock the memory maps of files under a directory, and return their number.
+
+    They hold only ciphertext and may be larger than memory.
+    """
     prefix = f"{folder.resolve()}/"
     libc = _libc()
     count = 0
@@ -78,14 +81,14 @@ def unlock_files(folder: Path) -> int:
 
 
 async def keep_files_unlocked(folder: Path) -> None:
-    """Unlock again and again, as maps grow. Runs until cancelled."""
+    """Unlock the maps periodically, because they grow. Runs until canceled."""
     while True:
         unlock_files(folder)
         await asyncio.sleep(UNLOCK_SECONDS)
 
 
 def end_with_parent() -> None:
-    """Be killed when the process ends that has started this one."""
+    """Have the kernel kill this process when its parent exits."""
     _libc().prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 

@@ -1,4 +1,4 @@
-"""Turns the configuration of listeners into the settings of the HTTP layer, and says when certificates end."""
+"""Conversion of listener configuration to HTTP settings, and reporting of certificate validity."""
 
 import datetime as dt
 from collections.abc import Iterable, Iterator
@@ -27,7 +27,7 @@ _NO_LIMIT: Final = 1 << 62
 
 
 def certificate_readings(listeners: Iterable[Listener]) -> Iterator[Reading]:
-    """When the certificate begins and ends that each listener shows."""
+    """Yield metrics for the start and end of each listener certificate's validity."""
     for listener in listeners:
         if isinstance(listener.context, ServerContext) and listener.context.life is not None:
             labels = (("listener", listener.settings.label),)
@@ -36,7 +36,7 @@ def certificate_readings(listeners: Iterable[Listener]) -> Iterator[Reading]:
 
 
 def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None:
-    """Warn of each certificate that clients refuse at this moment: they say so themselves, but the server serves on."""
+    """Warn about each certificate that is expired or not yet valid. Clients reject it, but the server keeps serving."""
     for listener in listeners:
         context = listener.context
         if not isinstance(context, ServerContext) or context.life is None:
@@ -54,7 +54,7 @@ def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None
 
 
 def settings_of(config: ListenerConfig, default_seconds: float) -> ListenerSettings:
-    """One listener. `default_seconds` is the server's `default_max_request_duration`."""
+    """Build one listener's HTTP settings. `default_seconds` is the server's `default_max_request_duration`."""
     is_unix = config.type == "unix"
     return ListenerSettings(
         host="" if is_unix else config.host,
@@ -102,7 +102,10 @@ def _tls(config: ListenerConfig) -> TLSSettings:
 
 
 def _timeouts(config: ListenerConfig) -> Timeouts:
-    """A write time-out of 0, the default, is ours: a client that reads nothing must not hold a socket for ever."""
+    """Build the timeouts.
+
+    A write timeout of 0 selects our default, so a stalled client cannot hold a socket forever.
+    """
     usual = Timeouts()
     return Timeouts(
         head=config.http_read_header_timeout,
@@ -113,7 +116,7 @@ def _timeouts(config: ListenerConfig) -> Timeouts:
 
 
 def _json_limits(config: ListenerConfig) -> JSONLimits:
-    """0 is the built-in bound, a negative number none."""
+    """Build the JSON limits. 0 selects the built-in limit, and a negative value means no limit."""
     usual = JSONLimits()
     strings = config.max_request_json_strings
     return usual if strings == 0 else JSONLimits(usual.depth, max(strings, 0), usual.entries)

@@ -1,4 +1,4 @@
-"""Turns the configuration of `storage "raft"` into the settings of the cluster layer."""
+"""Conversion of the `storage "raft"` configuration to the cluster layer's settings."""
 
 from pathlib import Path
 from typing import Final
@@ -25,11 +25,11 @@ NODE_ID_FILE: Final = "node-id"
 CLUSTER_PORT: Final = 8201
 
 VOTER_FILE: Final = "ballot-of"
-"""The name under which the data of a folder takes part in elections; `node-id` is only what a node without one took."""
+"""Records the node ID under which a data directory votes. `node-id` holds only the ID generated if none is set."""
 
 
 def raft_settings(config: ServerConfig, raft: RaftConfig) -> RaftSettings:
-    """The settings of a node in a cluster. Raises ConfigInvalid."""
+    """Build the Raft settings of this node. Raises ConfigInvalid."""
     first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
     if first is None:
         raise ConfigInvalid('storage "raft" needs a listener "tcp" with a cluster_address')
@@ -53,7 +53,7 @@ def raft_settings(config: ServerConfig, raft: RaftConfig) -> RaftSettings:
 
 
 def join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
-    """The nodes that a new node asks to join. Raises ConfigInvalid."""
+    """Return the `retry_join` targets through which a new node joins. Raises ConfigInvalid."""
     targets = []
     for join in raft.retry_join if raft is not None else ():
         target = JoinTarget(
@@ -74,16 +74,16 @@ def join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
 
 
 def _pem(text: str, file: str, wanted: str) -> str:
-    """PEM from the configuration, or from the file that it names. Raises ConfigInvalid."""
+    """Return PEM from the configuration, or from the file that it names. Raises ConfigInvalid."""
     if text or not file:
         return text
     if fault := fault_of(Path(file), wanted):
         raise ConfigInvalid(f"retry_join: {fault}")
-    return Path(file).read_text(encoding="ascii", errors="ignore")  # only comments have other characters
+    return Path(file).read_text(encoding="ascii", errors="ignore")  # only comments can be non-ASCII
 
 
 def dialled(cluster_addr: str) -> str:
-    """host:port of an advertised address, which is a URL or already that."""
+    """Return the `host:port` of an advertised cluster address, which may be a URL."""
     parts = urlsplit(cluster_addr if "://" in cluster_addr else f"//{cluster_addr}")
     host = parts.hostname or ""
     try:
@@ -94,7 +94,7 @@ def dialled(cluster_addr: str) -> str:
 
 
 def kept_node_id(folder: Path) -> str:
-    """The id that this node gave itself when it had none, made once and kept beside its data."""
+    """Return the node ID stored in the data directory, generating it on first use."""
     file = folder / NODE_ID_FILE
     try:
         return file.read_text(encoding="ascii").strip()
@@ -108,10 +108,10 @@ def kept_node_id(folder: Path) -> str:
 
 
 def require_own_data(folder: Path, node_id: str) -> None:
-    """Raise ConfigInvalid for the data of another node, as when two machines got one configuration.
+    """Raise ConfigInvalid if the directory holds another node's data, as when two machines share a configuration.
 
-    Two nodes of one name would both vote, perhaps for different leaders of one term. An operator who replaces the
-    members (`peers.json`) may give a node another name.
+    Two nodes with the same ID would both vote, possibly for different leaders in one term. A node may be renamed when
+    an operator replaces the membership with `peers.json`.
     """
     try:
         voter = (folder / VOTER_FILE).read_text(encoding="utf-8")
@@ -128,7 +128,7 @@ def require_own_data(folder: Path, node_id: str) -> None:
 
 
 def keep_voter(folder: Path, node_id: str) -> None:
-    """Note whose data a folder has, once it is open; on a full disk that waits for the next start."""
+    """Record the node ID that owns an opened data directory. On a full disk, this is deferred to the next start."""
     file = folder / VOTER_FILE
     if file.exists() and file.read_text(encoding="utf-8") == node_id:
         return

@@ -17,7 +17,7 @@ from strongroom_node.storages.transfers import TRANSFERS
 from strongroom_storage.errors import StorageError
 
 _LISTENER: Final = ListenerConfig(address="127.0.0.1:8200", cluster_address="127.0.0.1:8201")
-"""Storages for several nodes ask for one; nothing listens here."""
+"""HA storage backends require a listener in the configuration; nothing binds it."""
 
 
 class MigrationFailed(Exception):
@@ -25,7 +25,7 @@ class MigrationFailed(Exception):
 
 
 def migrate(paths: Sequence[str], environ: Mapping[str, str]) -> str:
-    """Copy what `storage_source` has to `storage_destination`; a sentence about it. Raises MigrationFailed."""
+    """Copy `storage_source` to `storage_destination`, and return a summary. Raises MigrationFailed."""
     try:
         source, destination = (read_storage(paths, environ, f"storage_{name}") for name in ("source", "destination"))
         return asyncio.run(_copy(source, destination))
@@ -42,7 +42,7 @@ async def _copy(source: tuple[str, ServerConfig], destination: tuple[str, Server
 
 
 def read_storage(paths: Sequence[str], environ: Mapping[str, str], name: str) -> tuple[str, ServerConfig]:
-    """The kind of the storage in the stanza of a name, and a configuration with it. Raises ConfigInvalid."""
+    """Return the storage type of the stanza called `name`, and a configuration that uses it. Raises ConfigInvalid."""
     found: StorageConfig | None = None
     cluster_addr = ""
     for source in read_sources(paths, {}):

@@ -1,4 +1,4 @@
-"""A running node: its core, its listeners and what reloads, drains and ends them."""
+"""A running node: its core and listeners, and their startup, reload and shutdown."""
 
 import asyncio
 import os
@@ -56,19 +56,19 @@ from strongroom_node.workers.board import Board
 from strongroom_node.workers.pool import Pool
 
 DRAIN_SECONDS: Final = 5.0
-"""How long requests under way may take when the process is asked to end."""
+"""How long in-flight requests may take during a graceful shutdown."""
 
 IDLE_SECONDS: Final = 1.0
-"""How long open connections may send one more request, while another node takes the new ones."""
+"""How long open connections may send one more request while another node accepts the new connections."""
 
 _log = structlog.get_logger("server")
 
 
 class Node:
-    """Everything of a server but the process: made from a plan, started, reloaded, stopped."""
+    """A server without its process handling: built from a plan, then started, reloaded and stopped."""
 
     def __init__(self, options: ServerOptions, plan: Plan, log: Log, root_token: str) -> None:
-        """Opens the store. Raises StorageError. `root_token` is a development server's."""
+        """Open the store and build the core. `root_token` is set only for a dev server. Raises StorageError."""
         self.options, self.plan, self._log = options, plan, log
         self.config: ServerConfig = plan.config
         self.failure: BaseException | None = None
@@ -108,7 +108,7 @@ class Node:
         watch_audit(self.core.auditing, self.metrics)
 
     def _host(self, board: Board | None) -> Host:
-        """This process, as its core sees it."""
+        """Build the interface through which the core uses this process."""
         return Host(
             metrics=self.metrics,
             buckets=Buckets() if board is None else board.buckets,
@@ -132,20 +132,21 @@ class Node:
         parts = self.core.parts
         return "" if parts.barrier.is_sealed else str(parts.settings.read("cluster").get("name", ""))
 
-    # --- life
+    # --- lifecycle
 
     async def start(self) -> str:
-        """Serve, and open what the seal can open. A development server's unseal key, else an empty text.
+        """Start serving and attempt auto-unseal. Return a dev server's unseal key, otherwise an empty string.
 
-        A seal that is away holds up nothing: the node answers that it is sealed, and why.
-        Raises StorageError, ConfigInvalid, TLSInvalid or OSError; `stop` is then still to be called.
+        An unreachable KMS does not block startup: the node reports that it is sealed, and why.
+
+        Raises StorageError, ConfigInvalid, TLSInvalid or OSError; the caller must still call `stop`.
         """
         self._runtime.start()
         self._lock_memory()
         await self.core.start()
         share = ""
         if self.options.dev:
-            self._log.set_level("warn", "core")  # on the way it is unsealed and sealed again, which is nobody's news
+            self._log.set_level("warn", "core")  # hide the intermediate unseal and seal of the dev setup
             try:
                 share = await make_development(self.core.keeper, self.core.parts)
             finally:
@@ -171,14 +172,14 @@ class Node:
         return share
 
     def fail(self, error: BaseException) -> None:
-        """Nothing can be written any more: end the process rather than serve what cannot change."""
+        """Shut down after a fatal storage error, instead of serving data that can no longer change."""
         if self.failure is None:
             self.failure = error
             _log.error("storage failed, the server ends", error=type(error).__name__, detail=str(error)[:200])
         self.ended.set()
 
     async def stop(self) -> None:
-        """Hand over, let requests finish, seal, close the store. Also for a node that did not start."""
+        """Transfer leadership, drain requests, seal, and close the store. Safe to call after a failed start."""
         idle_seconds = IDLE_SECONDS if await self.core.hand_over() else 0.0
         draining = [listener.drain(DRAIN_SECONDS, idle_seconds) for listener in self.listeners]
         if self.workers is not None:
@@ -191,7 +192,7 @@ class Node:
 
     @property
     def address(self) -> str:
-        """The API's address for clients on this machine; the port is the bound one, whatever was configured."""
+        """Return the API address for local clients, with the port actually bound if port 0 was configured."""
         listener, api_addr = self.listeners[0], self.config.api_addr
         if listener.settings.path is not None or (api_addr and self.config.listeners[0].port):
             return api_addr
@@ -222,7 +223,7 @@ class Node:
             hardening.unlock_files(self.folder)
 
     def _pids(self) -> list[int]:
-        """The processes of this node, this one first."""
+        """Return the PIDs of this node's processes, this one first."""
         return [os.getpid(), *(() if self.workers is None else self.workers.pids())]
 
     def _set_log_level(self, level: str, name: str) -> None:
@@ -236,7 +237,7 @@ class Node:
     # --- reload
 
     def reload(self, environ: Mapping[str, str] = os.environ) -> bool:
-        """Read the configuration again and take up what can change. False, with the reason logged, if it is wrong."""
+        """Reread the configuration and apply the reloadable settings. On failure, log the reason and return False."""
         self._log.reopen()
         try:
             plan = read_plan(self.options, environ, is_reload=True)
@@ -261,7 +262,7 @@ class Node:
         return is_good
 
     def kept_by_flags(self, config: ServerConfig) -> ServerConfig:
-        """A development server's own certificates are not in any file."""
+        """Return the configuration to reload. `-dev-tls` keeps the running one, as no file names its certificates."""
         return config if not self.options.dev_tls else self.config
 
     def _reload_listeners(self) -> bool:
@@ -281,7 +282,7 @@ class Node:
         return is_good
 
     def _reloaded(self, running: ListenerSettings, config: ListenerConfig) -> ListenerSettings:
-        """The running settings with what a listener can take up."""
+        """Return the running listener settings with the reloadable ones replaced."""
         wanted = self._settings(config)
         tls = running.tls
         if tls is not None and wanted.tls is not None:
@@ -294,7 +295,7 @@ class Node:
         return replace(running, tls=tls, custom_headers=wanted.custom_headers, cors=wanted.cors)
 
     async def _reload_part(self, subsystem: str) -> bool:
-        """`sys/config/reload`: listeners' certificates, or everything a SIGHUP would."""
+        """Handle `sys/config/reload`: reload the listeners' certificates, or everything that SIGHUP reloads."""
         if subsystem in ("listener", "listeners"):
             self._renewal.wake()
             return self._reload_listeners()

@@ -1,6 +1,6 @@
-"""Notifies systemd that the server is ready, reloads, or stops (units with `Type=notify`).
+"""systemd notifications of readiness, reload and shutdown, for units with `Type=notify`.
 
-Source: sd_notify(3). Without systemd, or in another type of unit, nothing is sent.
+See sd_notify(3). Without systemd, or in another type of unit, nothing is sent.
 """
 
 import contextlib
@@ -16,12 +16,12 @@ _VARIABLE: Final = "NOTIFY_SOCKET"
 
 
 def reloading() -> str:
-    """What comes before a `READY` that ends a reload: systemd pairs the two by the time, in microseconds."""
+    """Return the message that starts a reload. systemd pairs it with the next `READY` by its microsecond timestamp."""
     return f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}"
 
 
 def notify(state: str, environ: Mapping[str, str] = os.environ) -> None:
-    """Send one datagram. Whoever does not take it at once holds up nothing."""
+    """Send one notification datagram without blocking, and ignore errors."""
     path = environ.get(_VARIABLE, "")
     if not path.startswith(("/", "@")):
         return

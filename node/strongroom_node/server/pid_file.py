@@ -1,4 +1,4 @@
-"""The file with the process id."""
+"""The PID file."""
 
 import errno
 import os
@@ -7,18 +7,18 @@ from pathlib import Path
 from typing import Final
 
 _FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-"""Nothing is cut before it is known what was opened; the folder may be one that others write to."""
+"""No O_TRUNC: others may be able to write to the directory, so the file is checked before it is truncated."""
 
 
 class PidFile:
-    """Written on `write`, removed on `remove` if it still holds this process's number."""
+    """A PID file, which is removed only if it still holds this process's PID."""
 
     def __init__(self, path: str) -> None:
-        """An empty path is no file."""
+        """Set the path. An empty path disables the PID file."""
         self._path = Path(path) if path else None
 
     def write(self) -> None:
-        """Write the number. Raises OSError: also for a link, a pipe or a file with a second name."""
+        """Write the PID. Raises OSError, also if the path is a symlink, a pipe or a file with several hard links."""
         if self._path is None:
             return
         with os.fdopen(os.open(self._path, _FLAGS, 0o600), "w") as file:
@@ -30,7 +30,7 @@ class PidFile:
             os.fchmod(file.fileno(), 0o644)
 
     def remove(self) -> None:
-        """Take the file away, unless another process has written its own."""
+        """Delete the file, unless another process has written its own PID to it."""
         try:
             if self._path is not None and self._path.read_text().strip() == str(os.getpid()):
                 self._path.unlink()

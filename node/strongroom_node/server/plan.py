@@ -1,4 +1,4 @@
-"""From flags and files to what a server is going to be. Reads files, changes nothing."""
+"""Resolution of flags and configuration files into a server's settings. Reads files but changes nothing."""
 
 import re
 import tempfile
@@ -22,22 +22,22 @@ from strongroom_node.telemetry.log import LogSettings
 from strongroom_node.telemetry.metrics import MetricsSettings, own_hostname
 
 AUDIT_FOLDERS = (Path("/vault/logs"), Path("/vault/audit"), Path("/var/log"))
-"""Where audit files may be unless the configuration says otherwise, beside the folder of the server's own log."""
+"""Default directories allowed for audit files, in addition to the directory of the server's own log."""
 
-WILDCARDS = ("", "0.0.0.0", "::")  # noqa: S104 -- compared with, not bound
-"""Hosts that stand for every address, so that nobody can be told to call them."""
+WILDCARDS = ("", "0.0.0.0", "::")  # noqa: S104 -- only compared, never bound
+"""Hosts that mean all interfaces, and therefore cannot be advertised."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A checked configuration with the flags over it, and what its reading told."""
+    """A validated configuration with the flags applied, and the result of loading it, including notices."""
 
     config: ServerConfig
     loaded: Loaded
 
 
 def read_plan(options: ServerOptions, environ: Mapping[str, str], *, is_reload: bool = False) -> Plan:
-    """Raises ConfigInvalid with file, line and column."""
+    """Load the configuration and apply the flags. Raises ConfigInvalid with file, line and column."""
     try:
         base = development_config(options.dev_listen_address) if options.dev else None
     except AddressInvalid as error:
@@ -61,7 +61,7 @@ def read_plan(options: ServerOptions, environ: Mapping[str, str], *, is_reload: 
 
 
 def _with_kept_certificates(config: ServerConfig) -> ServerConfig:
-    """Name the file of each listener whose certificate this cluster signs: a sealed node serves with the last one."""
+    """Set the certificate file of each `tls_pki_path` listener. A sealed node serves the last certificate from it."""
     folder = storage_folder(config)
     listeners = []
     for listener in config.listeners:
@@ -75,7 +75,7 @@ def _with_kept_certificates(config: ServerConfig) -> ServerConfig:
 
 
 def _with_addresses(config: ServerConfig) -> ServerConfig:
-    """Advertise the first listener's address where nothing else is said and others could use it."""
+    """Default `api_addr` and `cluster_addr` to the first TCP listener's addresses, unless it binds all interfaces."""
     first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
     if first is None or first.host in WILDCARDS:
         return config
@@ -88,7 +88,7 @@ def _with_addresses(config: ServerConfig) -> ServerConfig:
 
 
 def log_settings(config: ServerConfig) -> LogSettings:
-    """How to log."""
+    """Build the log settings."""
     return LogSettings(
         level=config.log_level,
         format=config.log_format,
@@ -100,7 +100,7 @@ def log_settings(config: ServerConfig) -> LogSettings:
 
 
 def metrics_settings(config: ServerConfig) -> MetricsSettings:
-    """How to count."""
+    """Build the metrics settings."""
     given = config.telemetry
     hostname = own_hostname()
     return MetricsSettings(
@@ -118,13 +118,13 @@ def metrics_settings(config: ServerConfig) -> MetricsSettings:
 
 
 def storage_folder(config: ServerConfig) -> Path | None:
-    """Where the node keeps its files; None if all is in memory."""
+    """Return the node's data directory, or None if its storage has none."""
     storage = config.storage
     return None if storage is None or not storage.path else Path(storage.path)
 
 
 def audit_rules(config: ServerConfig, options: ServerOptions) -> Rules:
-    """What who may enable audit devices may do."""
+    """Build the restrictions on audit devices that are enabled through the API."""
     folders = [Path(folder) for folder in config.audit_file_dirs]
     if not folders:
         own = [Path(config.log_file).absolute().parent] if config.log_file else []
@@ -137,7 +137,7 @@ def audit_rules(config: ServerConfig, options: ServerOptions) -> Rules:
 
 
 def core_config(config: ServerConfig, options: ServerOptions, root_token: str) -> CoreConfig:
-    """What the core is told. `root_token` is a development server's, else empty. Raises ConfigInvalid."""
+    """Build the core's configuration. `root_token` is empty except for a dev server. Raises ConfigInvalid."""
     raft = config.storage.raft if config.storage is not None else None
     return CoreConfig(
         default_lease_ttl=config.default_lease_ttl,

@@ -1,6 +1,6 @@
-"""Checks at startup what a cluster node first needs when it is unsealed.
+"""Startup checks for resources that a cluster node does not use until it is unsealed.
 
-Without them `operator init` would create the keys, and only then find that the node cannot serve.
+Without them, `operator init` would create the keys and only then find that the node cannot serve.
 """
 
 from strongroom_cluster.listener import bind_cluster_port

@@ -1,4 +1,4 @@
-"""Publishes the state of a node wherever its configuration says."""
+"""Publication of a node's state to each configured `service_registration`."""
 
 from collections.abc import Callable, Iterator, Mapping
 from urllib.parse import urlsplit
@@ -15,7 +15,7 @@ _log = structlog.get_logger("server")
 
 
 def state_reader(core: Core) -> Callable[[], State]:
-    """Reads what a node is."""
+    """Return a function that reads whether the node is active, sealed and initialized."""
 
     def read() -> State:
         return State(
@@ -30,7 +30,10 @@ def state_reader(core: Core) -> Callable[[], State]:
 def publishings(
     config: ServerConfig, read: Callable[[], State], environ: Mapping[str, str]
 ) -> Iterator[tuple[str, Publishing]]:
-    """One task for each stanza, by its type. One that cannot work is logged: the first release started with any."""
+    """Yield the type and publishing task of each stanza.
+
+    An unusable stanza is logged instead of aborting startup, because the first release accepted any stanza.
+    """
     for kind, settings in config.service_registration.items():
         if settings.get("disable_registration"):
             continue
@@ -41,7 +44,7 @@ def publishings(
 
 
 def _place(api_addr: str) -> Place:
-    """Where clients reach this node. Raises ValueError."""
+    """Parse `api_addr` into the address to publish. Raises ValueError."""
     parts = urlsplit(api_addr)
     if not parts.hostname:
         raise ValueError("it publishes api_addr, which is not set")

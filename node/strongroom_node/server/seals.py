@@ -16,7 +16,7 @@ _log = structlog.get_logger("server")
 
 
 def make_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal, Seal | None]:
-    """The seal to use, and the disabled one if there is one. Shamir's if nothing else is said.
+    """Create the active seal, which is Shamir by default, and the disabled seal if there is one.
 
     Raises SealConfigInvalid.
     """

@@ -1,4 +1,4 @@
-"""`run`: the whole life of a server process, as an exit status."""
+"""`run`: the lifecycle of a server process, from startup to exit code."""
 
 import asyncio
 import os
@@ -77,7 +77,7 @@ async def _serve(options: ServerOptions, plan: Plan, log: Log, certificates: Cer
     published = Background()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, node.ended.set)
-    loop.add_signal_handler(signal.SIGHUP, log.reopen)  # without a handler it would end the process
+    loop.add_signal_handler(signal.SIGHUP, log.reopen)  # the default action would kill the process
     try:
         registrations = dict(publishings(node.config, state_reader(node.core), os.environ))
         share = await start_unless_ended(node)
@@ -92,7 +92,7 @@ async def _serve(options: ServerOptions, plan: Plan, log: Log, certificates: Cer
         notify(STOPPING)
         _say(banner.SHUTDOWN)
     finally:
-        await published.stop()  # first, so that nobody is sent here any more
+        await published.stop()  # first, so that clients are no longer routed here
         await node.stop()
     if node.failure is not None:
         return _refuse(f"storage failed: {node.failure}")
@@ -100,7 +100,7 @@ async def _serve(options: ServerOptions, plan: Plan, log: Log, certificates: Cer
 
 
 async def start_unless_ended(node: Node) -> str | None:
-    """Start the node; None if a signal ended it before it was ready, as while it waits for a key service."""
+    """Start the node. Return None if a signal stops it before it is ready, such as while it waits for a KMS."""
     loop = asyncio.get_running_loop()
     starting, ending = loop.create_task(node.start()), loop.create_task(node.ended.wait())
     try:
@@ -131,7 +131,7 @@ def _store_token(root_token: str) -> None:
     if not home:
         return
     try:
-        FileTokenHelper(os.path.join(home, TOKEN_FILE)).store(root_token)  # noqa: PTH118 -- the helper takes a text
+        FileTokenHelper(os.path.join(home, TOKEN_FILE)).store(root_token)  # noqa: PTH118 -- the helper takes a str
     except TokenHelperFailed as error:
         _log.warning("the root token was not kept for the next command", reason=str(error))
 
@@ -146,7 +146,7 @@ def _reload(node: Node) -> None:
 
 
 def _say(text: str, stream: TextIO | None = None) -> None:
-    """Print, if anybody still reads."""
+    """Print a line, ignoring a closed or broken stream."""
     try:
         print(text, file=stream or sys.stdout, flush=True)
     except (OSError, ValueError):
@@ -154,7 +154,7 @@ def _say(text: str, stream: TextIO | None = None) -> None:
 
 
 def _sentence(error: Exception) -> str:
-    """The message of an error; for errors of the system with the file, and without the number."""
+    """Format an error. For an OSError, include the file name and omit the errno."""
     if not isinstance(error, OSError) or not error.strerror:
         return str(error)
     return f"{error.filename}: {error.strerror}" if error.filename else error.strerror

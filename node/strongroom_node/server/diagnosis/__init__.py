@@ -1,6 +1,6 @@
-"""`operator diagnose`: looks for what keeps a server from starting or from serving well, and names what to do.
+"""`operator diagnose`: finds problems that keep a server from starting or serving well, and suggests fixes.
 
-It needs no running server, and changes nothing: a socket that it binds is closed again.
+It needs no running server and changes nothing; any socket that it binds is closed again.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -23,11 +23,11 @@ CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], st
     "database": (outside.look_at_database, "it lets this node in, if the storage needs one"),
     "seal": (outside.look_at_seal, "it works"),
 }
-"""By the name that `-skip` takes: the check, and what is true if it finds nothing."""
+"""Each check and its success message, keyed by the name that `-skip` takes."""
 
 
 def diagnose(paths: Sequence[str], environ: Mapping[str, str], left_out: Collection[str] = ()) -> list[Finding]:
-    """Everything that was looked at, in the order in which a server needs it."""
+    """Run the checks that are not in `left_out`, and return their findings in startup order."""
     try:
         plan = read_plan(ServerOptions(config_paths=tuple(paths)), environ)
     except ConfigInvalid as error:

@@ -5,7 +5,7 @@ from enum import StrEnum
 
 
 class Status(StrEnum):
-    """How bad it is. A server starts with warnings, and not with failures."""
+    """The severity of a finding. A server starts despite warnings, but not despite failures."""
 
     SUCCESS = "success"
     WARNING = "warning"
@@ -14,7 +14,7 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`about` names the part, `text` what is the case, and `repair` what to do, if there is anything."""
+    """A finding. `about` names the component, `text` describes its state, and `repair` is the fix, if any."""
 
     about: str
     status: Status
@@ -23,10 +23,10 @@ class Finding:
 
 
 def warning(about: str, text: str, repair: str = "") -> Finding:
-    """Something that will matter some day."""
+    """Create a finding for a problem that does not prevent startup but may matter later."""
     return Finding(about, Status.WARNING, text, repair)
 
 
 def failure(about: str, text: str, repair: str) -> Finding:
-    """Something without which the server does not start, or is of no use."""
+    """Create a finding for a problem that prevents the server from starting or from being usable."""
     return Finding(about, Status.FAILURE, text, repair)

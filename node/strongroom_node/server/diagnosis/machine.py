@@ -1,4 +1,4 @@
-"""Looks at this machine: limits, and the folders that a server writes to."""
+"""Checks of the local machine: resource limits, and the directories that a server writes to."""
 
 import os
 import shutil
@@ -16,13 +16,13 @@ from strongroom_node.server.plan import storage_folder
 from strongroom_storage.memory_file import check_memory_files
 
 FILES_MIN: Final = 4096
-"""Each client takes one; a thousand of them, and what a node needs itself, some times over."""
+"""Each client uses one descriptor. This is several times what 1,000 clients and the node itself need."""
 
 _REMOTE: Final = frozenset({"9p", "ceph", "cifs", "fuse.sshfs", "glusterfs", "nfs", "nfs4", "smb3"})
-"""Disks of other machines: what is mapped from them may change or vanish under a running server."""
+"""Network file systems, where memory-mapped data may change or vanish under a running server."""
 
 _OF_THE_DISK: Final = "lost+found"
-"""Root's, wherever a disk of its own begins."""
+"""A root-owned directory at the top of a dedicated file system; the ownership check skips it."""
 
 _OWN: Final = "If the server was started by somebody else once, such as root: chown -R USER_OF_THE_SERVER {folder}"
 
@@ -30,7 +30,7 @@ _MOUNTS: Final = Path("/proc/self/mountinfo")
 
 
 def look_at_limits(config: ServerConfig) -> Iterator[Finding]:
-    """What the kernel gives to this process, as it would to a server started in the same way."""
+    """Check this process's resource limits, which a server started in the same way would share."""
     try:
         check_memory_files()
     except OSError as error:
@@ -49,7 +49,7 @@ def look_at_limits(config: ServerConfig) -> Iterator[Finding]:
 
 
 def look_at_storage(config: ServerConfig) -> Iterator[Finding]:
-    """The folder of the data, or where it would be made."""
+    """Check the data directory, or the directory in which it would be created."""
     folder = storage_folder(config)
     if folder is None:
         return
@@ -80,7 +80,7 @@ def look_at_storage(config: ServerConfig) -> Iterator[Finding]:
 
 
 def look_at_folders(config: ServerConfig) -> Iterator[Finding]:
-    """Where the log and audit devices write."""
+    """Check the directories of the server log and the audit devices."""
     folders = [Path(folder) for folder in config.audit_file_dirs]
     if config.log_file:
         folders.append(Path(config.log_file if config.log_file.endswith("/") else Path(config.log_file).parent))
@@ -93,7 +93,7 @@ def look_at_folders(config: ServerConfig) -> Iterator[Finding]:
 
 
 def fault_of_folder(folder: Path) -> Finding | None:
-    """Why a folder can neither be used nor made."""
+    """Return a failure if a directory can be neither used nor created, otherwise None."""
     there = nearest(folder)
     if not there.is_dir():
         return failure("storage", f"{there} is a file, not a folder", "Name another path, or move the file away.")
@@ -107,7 +107,7 @@ def fault_of_folder(folder: Path) -> Finding | None:
 def fault_of_owners(
     folder: Path, may_read: Callable[[Path], bool] = lambda path: os.access(path, os.R_OK)
 ) -> Finding | None:
-    """What this user cannot read in a folder of its own: root's, if root has started the server once."""
+    """Return a failure for the first unreadable path in a directory, such as one left by a server run as root."""
     for parent, folders, files in os.walk(folder):
         for path in (Path(parent, name) for name in (*folders, *files) if name != _OF_THE_DISK):
             if not may_read(path) and path.exists():  # a running server removes files
@@ -116,7 +116,7 @@ def fault_of_owners(
 
 
 def nearest(path: Path) -> Path:
-    """The path, or the closest folder above it that there is."""
+    """Return the path if it exists, otherwise its nearest existing ancestor."""
     path = path.absolute()
     while not path.exists() and path != path.parent:
         path = path.parent
@@ -124,9 +124,9 @@ def nearest(path: Path) -> Path:
 
 
 def file_system_of(path: Path, mounts: str) -> str:
-    """The type of the file system that a path is on, by the text of `/proc/self/mountinfo`; empty if unknown.
+    """Return a path's file system type from the contents of `/proc/self/mountinfo`, or an empty string if unknown.
 
-    Source: proc(5). The fifth field is the place, and the type comes after the dash.
+    See proc(5): the fifth field is the mount point, and the type follows the dash.
     """
     depth, kind = 0, ""
     for line in mounts.splitlines():
@@ -135,6 +135,6 @@ def file_system_of(path: Path, mounts: str) -> str:
         if len(fields) < 5 or not after:
             continue
         place = Path(fields[4].replace("\\040", " "))
-        if path.is_relative_to(place) and len(place.parts) >= depth:  # of two at one place the later one is seen
+        if path.is_relative_to(place) and len(place.parts) >= depth:  # a later mount hides an earlier one
             depth, kind = len(place.parts), after.split()[0]
     return kind

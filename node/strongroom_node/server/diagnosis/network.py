@@ -1,4 +1,4 @@
-"""Looks at where this node listens, what it shows there, and where it says that it is."""
+"""Checks of the node's listeners, their certificates, and its advertised addresses."""
 
 import datetime as dt
 import errno
@@ -22,20 +22,20 @@ from strongroom_node.server.membership import dialled
 from strongroom_node.server.plan import WILDCARDS
 
 DAYS_MIN: Final = 30
-"""A certificate with less time left is one to be renewed; most authorities say so, too."""
+"""A certificate that expires within this many days should be renewed, as most CAs also recommend."""
 
 _ALONE: Final = frozenset({"file", "inmem"})
 
 
 def look_at_listeners(config: ServerConfig) -> Iterator[Finding]:
-    """Addresses and certificates."""
+    """Check that each TCP listener can bind its addresses and has a usable certificate."""
     is_alone = config.storage is None or config.storage.type in _ALONE
     for listener in config.listeners:
         if listener.type != "tcp":
             continue
         for address in (listener.address, *(() if is_alone else (listener.cluster_address,))):
             yield from _bound(address)
-        is_absent = listener.tls_pki_path and kept_certificate(Path(listener.tls_cert_file)) is None  # it will be made
+        is_absent = listener.tls_pki_path and kept_certificate(Path(listener.tls_cert_file)) is None  # created later
         if not listener.tls_disable and not is_absent:
             yield from _certificate(listener, _host(config.api_addr))
 
@@ -81,7 +81,7 @@ def _certificate(listener: ListenerConfig, public_host: str) -> Iterator[Finding
 
 
 def is_named(certificate: x509.Certificate, host: str) -> bool:
-    """Whether clients accept a certificate for a host. Source: RFC 6125, 6.4: one `*` stands for the first label."""
+    """Return whether a certificate is valid for a host. A `*` matches only the first label (RFC 6125, section 6.4)."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -94,7 +94,7 @@ def is_named(certificate: x509.Certificate, host: str) -> bool:
 
 
 def _host(address: str) -> str:
-    """The host of a URL, or of an address without a scheme; "" if it has none, or cannot be read."""
+    """Return the host of a URL or a bare address, or an empty string if it has none or is malformed."""
     try:
         parts = urlsplit(address if "://" in address else f"//{address}")
         port = parts.port
@@ -104,7 +104,7 @@ def _host(address: str) -> str:
 
 
 def look_at_addresses(config: ServerConfig) -> Iterator[Finding]:
-    """`api_addr` and `cluster_addr`, which other nodes and redirected clients get."""
+    """Check `api_addr` and `cluster_addr`, which are advertised to other nodes and redirected clients."""
     is_alone = config.storage is None or config.storage.type in _ALONE
     has_tls = any(listener.type == "tcp" and not listener.tls_disable for listener in config.listeners)
     for name, address in (("api_addr", config.api_addr), ("cluster_addr", config.cluster_addr)):
@@ -122,7 +122,10 @@ def look_at_addresses(config: ServerConfig) -> Iterator[Finding]:
 
 
 def _cluster_port(config: ServerConfig) -> Iterator[Finding]:
-    """The port of `cluster_addr` has no effect on where the node listens: that is one above the API's by default."""
+    """Compare the port of `cluster_addr` with the bound cluster port.
+
+    `cluster_addr` does not affect where the node listens, which is the API port plus one by default.
+    """
     first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
     if first is None or not _host(config.cluster_addr):
         return

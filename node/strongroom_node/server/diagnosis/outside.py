@@ -1,4 +1,4 @@
-"""Looks at what a server needs of others: the nodes of its cluster, and the service that opens its seal."""
+"""Checks of external dependencies: other cluster nodes, the PostgreSQL storage, and the seal's KMS."""
 
 import asyncio
 import socket
@@ -24,7 +24,7 @@ SEAL_SECONDS: Final = 30.0
 
 
 def look_at_members(config: ServerConfig) -> Iterator[Finding]:
-    """Whether the nodes of `retry_join` can be connected to."""
+    """Check that the `retry_join` nodes accept connections."""
     raft = config.storage.raft if config.storage is not None else None
     try:
         targets = join_targets(raft)
@@ -45,7 +45,7 @@ def look_at_members(config: ServerConfig) -> Iterator[Finding]:
 
 
 def look_at_database(config: ServerConfig) -> Iterator[Finding]:
-    """Whether a server of `storage "postgresql"` lets this node in and takes writes."""
+    """Check that a server of `storage "postgresql"` accepts this node's connections and writes."""
     storage = config.storage
     if storage is None or storage.type != "postgresql":
         return
@@ -60,7 +60,7 @@ def look_at_database(config: ServerConfig) -> Iterator[Finding]:
 
 
 async def _refusal(address: Address) -> str:
-    """Why none of the servers can be used; empty if one can."""
+    """Return the reasons why no database server is usable, or an empty string if one is."""
     reasons = []
     for server in address.servers:
         try:
@@ -73,7 +73,7 @@ async def _refusal(address: Address) -> str:
 
 
 def look_at_seal(config: ServerConfig) -> Iterator[Finding]:
-    """Whether the seal can wrap a key and open it again."""
+    """Check that the seal can encrypt and decrypt a key."""
     repair = "Look at the seal's stanza, at its key service, and at the way there. Until then the node stays sealed."
     try:
         seal, _ = make_seals(config.seals, Metrics())
