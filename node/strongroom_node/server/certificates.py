@@ -58,7 +58,7 @@ def is_due(certificate: x509.Certificate, names: Sequence[str], now: float) -> b
     return (
         now >= ends - (ends - begins) / 3
         or _is_self_signed(certificate)
-        or (bool(names) and _alternatives(certificate) != set(_general_names(names)))
+        or (bool(names) and _read_sans(certificate) != set(_build_sans(names)))
     )
 
 
@@ -76,12 +76,12 @@ def keep_first(config: ListenerConfig) -> None:
     path = Path(config.tls_cert_file)
     if not config.tls_pki_path or config.tls_disable or kept_certificate(path) is not None:
         return
-    key, subject = ec.generate_private_key(ec.SECP256R1()), _subject(config.tls_pki_names)
+    key, subject = ec.generate_private_key(ec.SECP256R1()), _build_subject(config.tls_pki_names)
     made = certificate_builder(subject, subject, key, key, dt.datetime.now(dt.UTC), is_ca=False).add_extension(
-        x509.SubjectAlternativeName(_general_names(config.tls_pki_names)), critical=False
+        x509.SubjectAlternativeName(_build_sans(config.tls_pki_names)), critical=False
     )
     try:
-        _keep(path, key, made.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode())
+        _store_key_pair(path, key, made.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode())
     except OSError as error:
         raise TLSInvalid(f"{path}: {error.strerror}") from error
     _log.warning("listener has no signed certificate yet", listener=config.address, path=config.tls_pki_path)
@@ -110,14 +110,14 @@ class Renewal:
         """Renew certificates as they become due. Runs until canceled."""
         while True:
             own = [config for config in listeners() if config.tls_pki_path and not config.tls_disable]
-            pauses = [await self._tend(config) for config in own]
+            pauses = [await self._renew_if_due(config) for config in own]
             with suppress(TimeoutError):
                 # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a SIGHUP.
                 async with asyncio.timeout(min(pauses, default=PAUSE_SECONDS_MAX)):
                     await self._woken.wait()
             self._woken.clear()
 
-    async def _tend(self, config: ListenerConfig) -> float:
+    async def _renew_if_due(self, config: ListenerConfig) -> float:
         """Renew one certificate if it is due, and return the seconds until the next check."""
         path = Path(config.tls_cert_file)
         held = kept_certificate(path)
@@ -127,8 +127,8 @@ class Renewal:
             return pause
         key = ec.generate_private_key(ec.SECP256R1())
         try:
-            text = await self._signed(config, key)
-            await asyncio.to_thread(_keep, path, key, text)
+            text = await self._request_certificate(config, key)
+            await asyncio.to_thread(_store_key_pair, path, key, text)
         except (RequestError, StorageError, OSError) as error:
             ends = "" if held is None else held.not_valid_after_utc.isoformat()
             _log.warning("certificate was not renewed", listener=config.address, reason=str(error), ends=ends)
@@ -138,12 +138,12 @@ class Renewal:
         _log.info("certificate renewed", listener=config.address)
         return pause_after(x509.load_pem_x509_certificate(text.encode()))
 
-    async def _signed(self, config: ListenerConfig, key: ec.EllipticCurvePrivateKey) -> str:
+    async def _request_certificate(self, config: ListenerConfig, key: ec.EllipticCurvePrivateKey) -> str:
         """Request a certificate for a key, and return it with its chain as PEM. Raises RequestError or StorageError."""
-        names = _general_names(config.tls_pki_names)
+        names = _build_sans(config.tls_pki_names)
         csr = (
             x509.CertificateSigningRequestBuilder()
-            .subject_name(_subject(config.tls_pki_names))
+            .subject_name(_build_subject(config.tls_pki_names))
             .add_extension(x509.SubjectAlternativeName(names), critical=False)
             .sign(key, hashes.SHA256())
         )
@@ -193,24 +193,24 @@ def _is_self_signed(certificate: x509.Certificate) -> bool:
     return True
 
 
-def _keep(path: Path, key: ec.EllipticCurvePrivateKey, certificates: str) -> None:
+def _store_key_pair(path: Path, key: ec.EllipticCurvePrivateKey, certificates: str) -> None:
     private = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
     replace_file(path, private + certificates.encode())
 
 
-def _subject(names: Sequence[str]) -> x509.Name:
+def _build_subject(names: Sequence[str]) -> x509.Name:
     """Build a subject from the first name that fits a common name's 64 characters. Longer names are only SANs."""
     short = [name for name in names if len(name) <= _COMMON_NAME_MAX][:1]
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name) for name in short])
 
 
-def _general_names(names: Sequence[str]) -> list[x509.GeneralName]:
+def _build_sans(names: Sequence[str]) -> list[x509.GeneralName]:
     return [general_name(name) for name in dict.fromkeys(names)]
 
 
-def _alternatives(certificate: x509.Certificate) -> set[x509.GeneralName]:
+def _read_sans(certificate: x509.Certificate) -> set[x509.GeneralName]:
     try:
         return set(certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
     except x509.ExtensionNotFound:

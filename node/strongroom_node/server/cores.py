@@ -15,7 +15,7 @@ _GROUPS: Final = Path("/sys/fs/cgroup")
 
 def usable_cores() -> int:
     """Return the number of cores in the CPU affinity mask, limited by the quotas of the cgroup and its ancestors."""
-    return min(len(os.sched_getaffinity(0)), *(_share(files) for files in _quotas()))
+    return min(len(os.sched_getaffinity(0)), *(_read_quota_cores(files) for files in _list_quota_files()))
 
 
 def spare_cores() -> int:
@@ -28,7 +28,7 @@ def spare_cores() -> int:
     return min(cores - 1, WORKERS_MAX) if cores > 2 else 0
 
 
-def _quotas() -> Iterator[tuple[Path, ...]]:
+def _list_quota_files() -> Iterator[tuple[Path, ...]]:
     """Yield the files that may hold a CPU quota, from this process's cgroup (such as a systemd unit's) up to the root.
 
     In a container, the root is the container's own cgroup, and the reported path may lie outside it and not exist.
@@ -40,19 +40,19 @@ def _quotas() -> Iterator[tuple[Path, ...]]:
     found = [tuple(line.split(":", 2)[1:]) for line in groups if line.count(":") >= 2]
     place = next((path for names, path in found if "cpu" in names.split(",")), None)
     unified = next((path for names, path in found if not names), "/")
-    for folder in _upwards(_GROUPS, unified):
+    for folder in _walk_up_cgroups(_GROUPS, unified):
         yield (folder / "cpu.max",)
-    for folder in _upwards(_GROUPS / "cpu", place or "/"):  # cgroup v1
+    for folder in _walk_up_cgroups(_GROUPS / "cpu", place or "/"):  # cgroup v1
         yield folder / "cpu.cfs_quota_us", folder / "cpu.cfs_period_us"
 
 
-def _upwards(root: Path, path: str) -> Iterator[Path]:
+def _walk_up_cgroups(root: Path, path: str) -> Iterator[Path]:
     group = PurePosixPath("/", path)
     for above in (group, *group.parents):
         yield root / str(above).lstrip("/")
 
 
-def _share(files: tuple[Path, ...]) -> int:
+def _read_quota_cores(files: tuple[Path, ...]) -> int:
     """Convert a quota to cores, rounded up. Without a quota, return more cores than any machine has."""
     try:
         quota, period = (int(part) for file in files for part in file.read_text().split())

@@ -59,7 +59,7 @@ def make_certificates(folder: str, names: Iterable[str]) -> Certificates:
     ca_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Strongroom development CA")])
     ca = certificate_builder(ca_name, ca_name, ca_key, ca_key, now, is_ca=True).sign(ca_key, hashes.SHA256())
     own_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "localhost")])
-    alternatives = x509.SubjectAlternativeName([general_name(name) for name in _names(names)])
+    alternatives = x509.SubjectAlternativeName([general_name(name) for name in _add_local_names(names)])
     server = (
         certificate_builder(own_name, ca_name, key, ca_key, now, is_ca=False)
         .add_extension(alternatives, critical=False)
@@ -67,10 +67,10 @@ def make_certificates(folder: str, names: Iterable[str]) -> Certificates:
         .sign(ca_key, hashes.SHA256())
     )
     pem = serialization.Encoding.PEM
-    _write(path / CA_FILE, ca.public_bytes(pem))
-    _write(path / CERTIFICATE_FILE, server.public_bytes(pem))
+    _write_private_file(path / CA_FILE, ca.public_bytes(pem))
+    _write_private_file(path / CERTIFICATE_FILE, server.public_bytes(pem))
     private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    _write(path / KEY_FILE, private)
+    _write_private_file(path / KEY_FILE, private)
     return Certificates(path, not folder)
 
 
@@ -117,7 +117,7 @@ def certificate_builder(
     )
 
 
-def _names(more: Iterable[str]) -> list[str]:
+def _add_local_names(more: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(("localhost", "127.0.0.1", "::1", *more)))
 
 
@@ -129,7 +129,7 @@ def general_name(name: str) -> x509.GeneralName:
         return x509.DNSName(name)
 
 
-def _write(path: Path, data: bytes) -> None:
+def _write_private_file(path: Path, data: bytes) -> None:
     """Write a file that only its owner can read."""
     path.unlink(missing_ok=True)
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:

@@ -32,7 +32,7 @@ class MemoryLockRefused(OSError):
 def forbid_dumps() -> None:
     """Disable core dumps, and block debuggers and `/proc/PID/mem` for other processes of the same user."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    _libc().prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
+    _load_libc().prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
 
 
 def raise_file_limit() -> int:
@@ -59,7 +59,7 @@ def require_lockable() -> None:
 def lock_memory() -> None:
     """Keep every page this process touches out of swap. Raises MemoryLockRefused."""
     require_lockable()
-    libc = _libc()
+    libc = _load_libc()
     if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) != 0:
         raise MemoryLockRefused(os.strerror(ctypes.get_errno()))
 
@@ -70,7 +70,7 @@ def unlock_files(folder: Path) -> int:
     They hold only ciphertext and may be larger than memory.
     """
     prefix = f"{folder.resolve()}/"
-    libc = _libc()
+    libc = _load_libc()
     count = 0
     for line in Path("/proc/self/maps").read_text(errors="replace").splitlines():
         parts = line.split(maxsplit=5)
@@ -89,10 +89,10 @@ async def keep_files_unlocked(folder: Path) -> None:
 
 def end_with_parent() -> None:
     """Have the kernel kill this process when its parent exits."""
-    _libc().prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    _load_libc().prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
-def _libc() -> ctypes.CDLL:
+def _load_libc() -> ctypes.CDLL:
     return ctypes.CDLL(None, use_errno=True)
 
 

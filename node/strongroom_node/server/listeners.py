@@ -63,21 +63,21 @@ def settings_of(config: ListenerConfig, default_seconds: float) -> ListenerSetti
         socket_mode=config.socket_mode or None,
         socket_user=config.socket_user,
         socket_group=config.socket_group,
-        tls=None if is_unix or config.tls_disable else _tls(config),
-        proxy_protocol=_proxy_protocol(config),
+        tls=None if is_unix or config.tls_disable else _build_tls_settings(config),
+        proxy_protocol=_build_proxy_protocol(config),
         forwarded_for=ForwardedFor(
             config.x_forwarded_for_authorized_addrs,
             config.x_forwarded_for_hop_skips,
             config.x_forwarded_for_reject_not_present,
             config.x_forwarded_for_reject_not_authorized,
         ),
-        timeouts=_timeouts(config),
-        json_limits=_json_limits(config),
+        timeouts=_build_timeouts(config),
+        json_limits=_build_json_limits(config),
         request_bytes_max=config.max_request_size if config.max_request_size > 0 else _NO_LIMIT,
         request_seconds_max=config.max_request_duration or default_seconds,
         requires_request_header=config.require_request_header,
         custom_headers={status: dict(headers) for status, headers in config.custom_response_headers.items()},
-        cors=_cors(config),
+        cors=_build_cors_settings(config),
         metrics_unauthenticated=config.telemetry.unauthenticated_metrics_access,
         metrics_disallowed=config.telemetry.disallow_metrics,
         metrics_only=config.telemetry.metrics_only or config.role == "metrics_only",
@@ -88,7 +88,7 @@ def settings_of(config: ListenerConfig, default_seconds: float) -> ListenerSetti
     )
 
 
-def _tls(config: ListenerConfig) -> TLSSettings:
+def _build_tls_settings(config: ListenerConfig) -> TLSSettings:
     return TLSSettings(
         certificate=Path(config.tls_cert_file),
         key=Path(config.tls_key_file),
@@ -101,7 +101,7 @@ def _tls(config: ListenerConfig) -> TLSSettings:
     )
 
 
-def _timeouts(config: ListenerConfig) -> Timeouts:
+def _build_timeouts(config: ListenerConfig) -> Timeouts:
     """Build the timeouts.
 
     A write timeout of 0 selects our default, so a stalled client cannot hold a socket forever.
@@ -115,20 +115,20 @@ def _timeouts(config: ListenerConfig) -> Timeouts:
     )
 
 
-def _json_limits(config: ListenerConfig) -> JSONLimits:
+def _build_json_limits(config: ListenerConfig) -> JSONLimits:
     """Build the JSON limits. 0 selects the built-in limit, and a negative value means no limit."""
     usual = JSONLimits()
     strings = config.max_request_json_strings
     return usual if strings == 0 else JSONLimits(usual.depth, max(strings, 0), usual.entries)
 
 
-def _proxy_protocol(config: ListenerConfig) -> ProxyProtocol | None:
+def _build_proxy_protocol(config: ListenerConfig) -> ProxyProtocol | None:
     if not config.proxy_protocol_behavior:
         return None
     return ProxyProtocol(config.proxy_protocol_behavior, config.proxy_protocol_authorized_addrs)
 
 
-def _cors(config: ListenerConfig) -> CORSSettings | None:
+def _build_cors_settings(config: ListenerConfig) -> CORSSettings | None:
     if not config.cors_enabled:
         return None
     return CORSSettings(config.cors_allowed_origins, config.cors_allowed_headers, config.cors_allow_credentials)

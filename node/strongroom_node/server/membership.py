@@ -59,9 +59,9 @@ def join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
         target = JoinTarget(
             api_address=join.leader_api_addr,
             tls_server_name=join.leader_tls_servername,
-            ca_certificate=_pem(join.leader_ca_cert, join.leader_ca_cert_file, CERTIFICATE),
-            client_certificate=_pem(join.leader_client_cert, join.leader_client_cert_file, CERTIFICATE),
-            client_key=SecretBytes(_pem(join.leader_client_key, join.leader_client_key_file, KEY).encode()),
+            ca_certificate=_read_pem(join.leader_ca_cert, join.leader_ca_cert_file, CERTIFICATE),
+            client_certificate=_read_pem(join.leader_client_cert, join.leader_client_cert_file, CERTIFICATE),
+            client_key=SecretBytes(_read_pem(join.leader_client_key, join.leader_client_key_file, KEY).encode()),
             discovery=join.auto_join,
             scheme=join.auto_join_scheme or "https",
             port=join.auto_join_port or API_PORT,
@@ -73,7 +73,7 @@ def join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
     return tuple(targets)
 
 
-def _pem(text: str, file: str, wanted: str) -> str:
+def _read_pem(text: str, file: str, wanted: str) -> str:
     """Return PEM from the configuration, or from the file that it names. Raises ConfigInvalid."""
     if text or not file:
         return text

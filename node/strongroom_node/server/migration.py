@@ -28,12 +28,12 @@ def migrate(paths: Sequence[str], environ: Mapping[str, str]) -> str:
     """Copy `storage_source` to `storage_destination`, and return a summary. Raises MigrationFailed."""
     try:
         source, destination = (read_storage(paths, environ, f"storage_{name}") for name in ("source", "destination"))
-        return asyncio.run(_copy(source, destination))
+        return asyncio.run(_copy_storage(source, destination))
     except (ConfigInvalid, StorageError, OSError) as error:
         raise MigrationFailed(str(error)) from error
 
 
-async def _copy(source: tuple[str, ServerConfig], destination: tuple[str, ServerConfig]) -> str:
+async def _copy_storage(source: tuple[str, ServerConfig], destination: tuple[str, ServerConfig]) -> str:
     async with TRANSFERS[source[0]].state(source[1]) as state:
         if not state.at:
             raise ConfigInvalid("the source is empty")

@@ -77,21 +77,21 @@ class Node:
         self.listeners: list[Listener] = []
         files = hardening.raise_file_limit() // max(len(self.config.listeners), 1)
         self._connections_max = min(CONNECTIONS_MAX, files * ARRIVING_SHARE // (ARRIVING_SHARE + 1))
-        self.metrics = Metrics(metrics_settings(self.config), cluster=self._cluster_name, pids=self._pids)
+        self.metrics = Metrics(metrics_settings(self.config), cluster=self._read_cluster_name, pids=self._list_pids)
         seal, old_seal = make_seals(self.config.seals, self.metrics)
         self.folder = storage_folder(self.config)
         kind = "inmem" if self.config.storage is None else self.config.storage.type
-        opened = find_storage(kind).open(Surroundings(self.config, self.folder, self.fail, self._answer_peer))
+        opened = find_storage(kind).open(Surroundings(self.config, self.folder, self.fail, self._handle_peer_request))
         shared = opened.store.shared
         workers = spare_cores() if self.config.workers < 0 else self.config.workers
         board = Board.make() if workers and shared is not None else None
         config = core_config(self.config, options, root_token)
         self.core = make_core(
-            opened.store, seal, config, old_seal=old_seal, host=self._host(board), make_side=opened.make_side
+            opened.store, seal, config, old_seal=old_seal, host=self._build_host(board), make_side=opened.make_side
         )
         self._peers = PeerRequests(self.core)
         self._seals = SealReloader(self.config.seals, self.core.keeper, self.metrics)
-        self._runtime = Runtime(self._pids)
+        self._runtime = Runtime(self._list_pids)
         self._renewal = Renewal(self.core, self._reload_listeners)
         self._background = Background()
         self.workers: Pool | None = None
@@ -107,7 +107,7 @@ class Node:
         self.core.cluster.watch(self.metrics)
         watch_audit(self.core.auditing, self.metrics)
 
-    def _host(self, board: Board | None) -> Host:
+    def _build_host(self, board: Board | None) -> Host:
         """Build the interface through which the core uses this process."""
         return Host(
             metrics=self.metrics,
@@ -118,17 +118,17 @@ class Node:
             log_levels=self._log.levels,
             set_log_level=self._set_log_level,
             follow_log=lambda level, style: Following(self._log, level, FORMATS[style], self._renew_workers),
-            reload=self._reload_part,
+            reload=self._reload_subsystem,
         )
 
-    async def _answer_peer(self, forwarded: Forwarded) -> Reply:
+    async def _handle_peer_request(self, forwarded: Forwarded) -> Reply:
         return await self._peers(forwarded)
 
     async def _run_workers(self) -> None:
         if self.workers is not None:
             await self.workers.run()
 
-    def _cluster_name(self) -> str:
+    def _read_cluster_name(self) -> str:
         parts = self.core.parts
         return "" if parts.barrier.is_sealed else str(parts.settings.read("cluster").get("name", ""))
 
@@ -156,7 +156,7 @@ class Node:
                 await self.core.moves.disable(self.core.parts.mounts.all()["secret/"])
         for number, config in enumerate(self.config.listeners):
             keep_first(config)
-            listener = Listener(CoreResponder(self.core, self._settings(config)))
+            listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))
             await listener.start(None if self.workers is None else partial(self.workers.deal, number))
             self.listeners.append(listener)
         if self.core.cluster.peers is not None and self.core.keeper.is_sealed:
@@ -200,7 +200,7 @@ class Node:
         host = "127.0.0.1" if listener.settings.host in WILDCARDS else listener.settings.host
         return f"{scheme}://{f'[{host}]' if ':' in host else host}:{listener.port}"
 
-    def _settings(self, config: ListenerConfig) -> ListenerSettings:
+    def _build_listener_settings(self, config: ListenerConfig) -> ListenerSettings:
         server = self.config
         raft = server.storage.raft if server.storage is not None else None
         return replace(
@@ -222,7 +222,7 @@ class Node:
         if self.folder is not None:
             hardening.unlock_files(self.folder)
 
-    def _pids(self) -> list[int]:
+    def _list_pids(self) -> list[int]:
         """Return the PIDs of this node's processes, this one first."""
         return [os.getpid(), *(() if self.workers is None else self.workers.pids())]
 
@@ -271,7 +271,7 @@ class Node:
             before = listener.settings
             try:
                 keep_first(config)
-                listener.apply(self._reloaded(before, config))
+                listener.apply(self._merge_reloadable_settings(before, config))
                 listener.reload()
             except TLSInvalid as error:
                 is_good = False
@@ -281,9 +281,9 @@ class Node:
         self._renew_workers()
         return is_good
 
-    def _reloaded(self, running: ListenerSettings, config: ListenerConfig) -> ListenerSettings:
+    def _merge_reloadable_settings(self, running: ListenerSettings, config: ListenerConfig) -> ListenerSettings:
         """Return the running listener settings with the reloadable ones replaced."""
-        wanted = self._settings(config)
+        wanted = self._build_listener_settings(config)
         tls = running.tls
         if tls is not None and wanted.tls is not None:
             tls = replace(
@@ -294,7 +294,7 @@ class Node:
             )
         return replace(running, tls=tls, custom_headers=wanted.custom_headers, cors=wanted.cors)
 
-    async def _reload_part(self, subsystem: str) -> bool:
+    async def _reload_subsystem(self, subsystem: str) -> bool:
         """Handle `sys/config/reload`: reload the listeners' certificates, or everything that SIGHUP reloads."""
         if subsystem in ("listener", "listeners"):
             self._renewal.wake()

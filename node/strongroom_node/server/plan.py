@@ -57,10 +57,10 @@ def read_plan(options: ServerOptions, environ: Mapping[str, str], *, is_reload: 
         if value
     }
     config = replace(loaded.config, **changes)
-    return Plan(_with_addresses(_with_kept_certificates(config)), loaded)
+    return Plan(_default_advertised_addresses(_assign_certificate_files(config)), loaded)
 
 
-def _with_kept_certificates(config: ServerConfig) -> ServerConfig:
+def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
     """Set the certificate file of each `tls_pki_path` listener. A sealed node serves the last certificate from it."""
     folder = storage_folder(config)
     listeners = []
@@ -74,7 +74,7 @@ def _with_kept_certificates(config: ServerConfig) -> ServerConfig:
     return replace(config, listeners=tuple(listeners))
 
 
-def _with_addresses(config: ServerConfig) -> ServerConfig:
+def _default_advertised_addresses(config: ServerConfig) -> ServerConfig:
     """Default `api_addr` and `cluster_addr` to the first TCP listener's addresses, unless it binds all interfaces."""
     first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
     if first is None or first.host in WILDCARDS:

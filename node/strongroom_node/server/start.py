@@ -35,12 +35,12 @@ _log = structlog.get_logger("server")
 def run(options: ServerOptions) -> int:
     """Serve until a signal. Returns 0 after SIGTERM or SIGINT, 1 if it could not start or its storage failed."""
     if options.recovery:
-        return _refuse("recovery mode is not available in this version")
+        return _report_failure("recovery mode is not available in this version")
     os.umask(UMASK)
     try:
         plan = read_plan(options, os.environ)
     except ConfigInvalid as error:
-        return _refuse("\n".join((f"error loading configuration: {error}", *error.details)))
+        return _report_failure("\n".join((f"error loading configuration: {error}", *error.details)))
     certificates = make_certificates(options.dev_tls_cert_dir, options.dev_tls_sans) if options.dev_tls else None
     if certificates is not None:
         plan = replace(plan, config=with_tls(plan.config, certificates))
@@ -50,15 +50,15 @@ def run(options: ServerOptions) -> int:
     try:
         log = Log(log_settings(plan.config))
     except OSError as error:
-        return _refuse(f"error opening the log file {plan.config.log_file}: {error.strerror}")
+        return _report_failure(f"error opening the log file {plan.config.log_file}: {error.strerror}")
     log.install()
     pid_file = PidFile(plan.config.pid_file)
     try:
         pid_file.write()
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            return runner.run(_serve(options, plan, log, certificates))
+            return runner.run(_serve_node(options, plan, log, certificates))
     except (StorageError, ConfigInvalid, TLSInvalid, OSError) as error:
-        return _refuse(f"error starting the server: {_sentence(error)}")
+        return _report_failure(f"error starting the server: {_format_error(error)}")
     finally:
         pid_file.remove()
         if certificates is not None:
@@ -67,7 +67,7 @@ def run(options: ServerOptions) -> int:
         log.close()
 
 
-async def _serve(options: ServerOptions, plan: Plan, log: Log, certificates: Certificates | None) -> int:
+async def _serve_node(options: ServerOptions, plan: Plan, log: Log, certificates: Certificates | None) -> int:
     loop = asyncio.get_running_loop()
     log.watch(loop)
     for notice in plan.loaded.notices:
@@ -84,18 +84,18 @@ async def _serve(options: ServerOptions, plan: Plan, log: Log, certificates: Cer
         if share is not None:
             for kind, publishing in registrations.items():
                 published.start(f"registration {kind}", publishing.run)
-            loop.add_signal_handler(signal.SIGHUP, _reload, node)
+            loop.add_signal_handler(signal.SIGHUP, _reload_node, node)
             tuning.settle()
             notify(READY)
-            _announce(node, share, root_token, certificates)
+            _print_banner(node, share, root_token, certificates)
             await node.ended.wait()
         notify(STOPPING)
-        _say(banner.SHUTDOWN)
+        _print_line(banner.SHUTDOWN)
     finally:
         await published.stop()  # first, so that clients are no longer routed here
         await node.stop()
     if node.failure is not None:
-        return _refuse(f"storage failed: {node.failure}")
+        return _report_failure(f"storage failed: {node.failure}")
     return 0
 
 
@@ -112,18 +112,18 @@ async def start_unless_ended(node: Node) -> str | None:
         await asyncio.gather(starting, ending, return_exceptions=True)
 
 
-def _announce(node: Node, share: str, root_token: str, certificates: Certificates | None) -> None:
+def _print_banner(node: Node, share: str, root_token: str, certificates: Certificates | None) -> None:
     rows = banner.configuration_rows(
         node.config, sorted(os.environ), platform.python_version(), is_locked=node.is_locked
     )
-    _say(banner.configuration_text(rows))
-    _say(banner.STARTED)
+    _print_line(banner.configuration_text(rows))
+    _print_line(banner.STARTED)
     if not node.options.dev:
         return
     if node.options.dev_stores_token:
         _store_token(root_token)
     ca_file = "" if certificates is None else str(certificates.ca)
-    _say(banner.development_text(node.address, share, root_token, ca_file))
+    _print_line(banner.development_text(node.address, share, root_token, ca_file))
 
 
 def _store_token(root_token: str) -> None:
@@ -136,8 +136,8 @@ def _store_token(root_token: str) -> None:
         _log.warning("the root token was not kept for the next command", reason=str(error))
 
 
-def _reload(node: Node) -> None:
-    _say(banner.RELOAD)
+def _reload_node(node: Node) -> None:
+    _print_line(banner.RELOAD)
     notify(reloading())
     try:
         node.reload()
@@ -145,7 +145,7 @@ def _reload(node: Node) -> None:
         notify(READY)
 
 
-def _say(text: str, stream: TextIO | None = None) -> None:
+def _print_line(text: str, stream: TextIO | None = None) -> None:
     """Print a line, ignoring a closed or broken stream."""
     try:
         print(text, file=stream or sys.stdout, flush=True)
@@ -153,13 +153,13 @@ def _say(text: str, stream: TextIO | None = None) -> None:
         return
 
 
-def _sentence(error: Exception) -> str:
+def _format_error(error: Exception) -> str:
     """Format an error. For an OSError, include the file name and omit the errno."""
     if not isinstance(error, OSError) or not error.strerror:
         return str(error)
     return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
 
 
-def _refuse(reason: str) -> int:
-    _say(reason, sys.stderr)
+def _report_failure(reason: str) -> int:
+    _print_line(reason, sys.stderr)
     return 1

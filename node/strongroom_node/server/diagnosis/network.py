@@ -34,13 +34,13 @@ def look_at_listeners(config: ServerConfig) -> Iterator[Finding]:
         if listener.type != "tcp":
             continue
         for address in (listener.address, *(() if is_alone else (listener.cluster_address,))):
-            yield from _bound(address)
+            yield from _check_bind(address)
         is_absent = listener.tls_pki_path and kept_certificate(Path(listener.tls_cert_file)) is None  # created later
         if not listener.tls_disable and not is_absent:
-            yield from _certificate(listener, _host(config.api_addr))
+            yield from _check_certificate(listener, _parse_host(config.api_addr))
 
 
-def _bound(address: str) -> Iterator[Finding]:
+def _check_bind(address: str) -> Iterator[Finding]:
     about, (host, port) = f"listener {address}", split_address(address)
     try:
         for bound in bind_tcp(host, port):
@@ -54,7 +54,7 @@ def _bound(address: str) -> Iterator[Finding]:
             yield failure(about, text, "Name an address of this machine, and a port that its user may take.")
 
 
-def _certificate(listener: ListenerConfig, public_host: str) -> Iterator[Finding]:
+def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[Finding]:
     about = f"listener {listener.address}"
     settings = settings_of(listener, 0.0).tls
     try:
@@ -93,7 +93,7 @@ def is_named(certificate: x509.Certificate, host: str) -> bool:
         return not known.isdisjoint({host.lower(), "*." + host.lower().partition(".")[2]})
 
 
-def _host(address: str) -> str:
+def _parse_host(address: str) -> str:
     """Return the host of a URL or a bare address, or an empty string if it has none or is malformed."""
     try:
         parts = urlsplit(address if "://" in address else f"//{address}")
@@ -113,21 +113,21 @@ def look_at_addresses(config: ServerConfig) -> Iterator[Finding]:
         repair = f"Set {name} to the address at which other machines reach this node."
         if not address:
             yield warning("address", f"{name} is not set, and other nodes cannot guess it", repair)
-        elif _host(address) in WILDCARDS:
+        elif _parse_host(address) in WILDCARDS:
             yield warning("address", f"{name} is {address}, which is no address that anybody can call", repair)
     if not is_alone:
-        yield from _cluster_port(config)
+        yield from _check_cluster_port(config)
     if config.api_addr.startswith("http://") and has_tls:
         yield warning("address", "api_addr begins with http, and the listener has TLS", "Let it begin with https.")
 
 
-def _cluster_port(config: ServerConfig) -> Iterator[Finding]:
+def _check_cluster_port(config: ServerConfig) -> Iterator[Finding]:
     """Compare the port of `cluster_addr` with the bound cluster port.
 
     `cluster_addr` does not affect where the node listens, which is the API port plus one by default.
     """
     first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
-    if first is None or not _host(config.cluster_addr):
+    if first is None or not _parse_host(config.cluster_addr):
         return
     host, port = split_address(first.cluster_address)
     named = int(dialled(config.cluster_addr).rpartition(":")[2])

@@ -51,7 +51,7 @@ def look_at_database(config: ServerConfig) -> Iterator[Finding]:
         return
     try:
         address = read_address(storage.settings["connection_url"])
-        reason = asyncio.run(_refusal(address))
+        reason = asyncio.run(_probe_database_servers(address))
     except ClusterError as error:
         reason = str(error)
     if reason:
@@ -59,7 +59,7 @@ def look_at_database(config: ServerConfig) -> Iterator[Finding]:
         yield failure("database", reason, repair)
 
 
-async def _refusal(address: Address) -> str:
+async def _probe_database_servers(address: Address) -> str:
     """Return the reasons why no database server is usable, or an empty string if one is."""
     reasons = []
     for server in address.servers:
