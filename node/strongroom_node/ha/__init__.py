@@ -1,1 +1,1 @@
-"""High availability: which node answers what, who is active, and how nodes meet."""
+"""High availability: request forwarding, the active node's duties, and cluster membership."""

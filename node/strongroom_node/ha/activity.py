@@ -1,4 +1,4 @@
-"""Starts the duties of the active node when the log makes this node active, and stops them when it is deposed."""
+"""Start the active node's duties when this node gains leadership, and stop them when it loses leadership."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -13,11 +13,11 @@ from strongroom_storage.errors import BarrierSealed, CommitUnknown, LogBusy, Log
 _log = structlog.get_logger("core.ha")
 
 RETRY_SECONDS: Final = 1.0
-"""Pause before duties that could not be begun are tried again."""
+"""Delay before retrying duties that failed to start."""
 
 
 class Activity:
-    """Follows the log between `start` and `stop`. `begin` may fail; then `end` is called and it is tried again.
+    """Tracks leadership between `start` and `stop`. If `begin` fails, `end` is called and `begin` is retried.
 
     `end` may be called at any time, and more than once.
     """
@@ -36,9 +36,9 @@ class Activity:
         log.watch(self._note)
 
     async def start(self) -> None:
-        """Follow the log. If this node is active already, its duties have begun when this returns.
+        """Start tracking leadership. If this node is already active, wait until its duties have started.
 
-        Raises what `begin` raises then.
+        In that case, an error from `begin` is raised.
         """
         loop = asyncio.get_running_loop()
         if self._state is Leadership.ACTIVE:
@@ -52,17 +52,17 @@ class Activity:
                 self._first = None
 
     async def stop(self) -> None:
-        """End the duties and follow no more. Idempotent."""
+        """Stop the duties and stop tracking leadership. Idempotent."""
         following, self._following = self._following, None
         if following is None:
             return
         following.cancel()
         await asyncio.gather(following, return_exceptions=True)
         self.is_on_duty = False
-        await self._end()  # also what was begun when this came
+        await self._end()  # also stops partially started duties
 
     def renew(self) -> None:
-        """What the duties rest on was replaced: end them, and begin them anew if they are this node's."""
+        """Stop the duties because their underlying state was replaced, and restart them if this node is active."""
         self._is_stale = True
         self._changed.set()
 
@@ -84,19 +84,19 @@ class Activity:
             elif not self.is_on_duty and not await self._take_up():
                 pause = RETRY_SECONDS
             with suppress(TimeoutError):
-                # Not `wait_for`: in Python 3.11 it loses a cancellation that comes together with a change.
+                # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a change.
                 async with asyncio.timeout(pause):
                     await self._changed.wait()
 
     async def _take_up(self) -> bool:
-        """Begin the duties; whether they are begun, or the log will say what comes next."""
+        """Start the duties and return whether that succeeded."""
         try:
             await self._begin()
             self.is_on_duty = True
         except (NotActive, CommitUnknown, LogBusy, LogFailed, BarrierSealed) as error:
             self._tell(error)
             _log.warning("duties of the active node not begun", reason=str(error))
-        except Exception as error:  # noqa: BLE001  -- whatever it is, this node leads and somebody must do it
+        except Exception as error:  # noqa: BLE001  -- this node is the leader, so it must retry after any error
             self._tell(error)
             _log.error("duties of the active node not begun", error=type(error).__name__, reason=str(error)[:200])
         else:
@@ -106,7 +106,7 @@ class Activity:
         return False
 
     def _tell(self, error: Exception | None) -> None:
-        """Whoever started this waits for the first attempt."""
+        """Report the result of the first attempt to the caller waiting in `start`."""
         first = self._first
         if first is None or first.done():
             return

@@ -1,4 +1,4 @@
-"""Lets new nodes join, on the active node: challenges, and checks of the answers."""
+"""Admit new nodes on the active node: issue join challenges and verify the responses."""
 
 import base64
 import binascii
@@ -22,28 +22,28 @@ from strongroom_storage.seal.shares import SharePlan
 _log = structlog.get_logger("core.ha")
 
 TEXT_CHARACTERS_MAX: Final = 4096
-"""Of a challenge or an answer in base64: both are far smaller."""
+"""Limit on a base64 challenge or response. Both are far smaller."""
 
 
 class SealFacts(Protocol):
-    """How the cluster is sealed, for nodes that ask to be let in, and what that seal could open after a restore."""
+    """The cluster's seal configuration, used to admit joining nodes and to check that a snapshot can be unsealed."""
 
     def join_record(self) -> tuple[str, SharePlan, bytes]:
-        """Kind of the seal, its shares, and the wrapped join key."""
+        """Return the seal type, its key share configuration, and the wrapped join key."""
         ...
 
     @property
     def seal_records(self) -> tuple[bytes, ...]:
-        """Keys of the records that tell how a store is sealed and opened."""
+        """Return the storage keys of the records that hold the seal configuration and the wrapped keys."""
         ...
 
     async def require_restorable(self, find: Callable[[bytes], bytes | None]) -> None:
-        """Raise BadRequest unless the seal could open a store with these records, as far as can be told."""
+        """Raise BadRequest if the seal evidently could not unseal a store with these records."""
         ...
 
 
 class Admission:
-    """Makes challenges and members. `monotonic` gives seconds of a clock that never goes back."""
+    """Issues join challenges and adds members. `monotonic` returns monotonic seconds."""
 
     def __init__(
         self,
@@ -67,13 +67,13 @@ class Admission:
         self._repeats = Repeats(monotonic)
 
     def close(self) -> None:
-        """Forget the join key. Outstanding challenges cannot be answered any more."""
+        """Wipe the join key, which invalidates outstanding challenges."""
         if self._challenger is not None:
             self._challenger.wipe()
         self._challenger, self._generation = None, -1
 
     def challenge(self, node_id: str) -> dict[str, Any]:
-        """A challenge for a node, and what it needs to answer it. Raises BadRequest."""
+        """Return a challenge for a node, with the data that it needs to respond. Raises BadRequest."""
         kind, plan, wrapped = self._seal_facts.join_record()
         try:
             challenge = self._ready().challenge(node_id, self._monotonic())
@@ -86,9 +86,9 @@ class Admission:
         }
 
     async def answer(self, candidate: Candidate, challenge: str, proof: str) -> dict[str, Any]:
-        """Make a node that has proved to hold the join key a learner, and give it what it needs to take part.
+        """Verify that a node holds the join key, add it as a learner, and return its credentials.
 
-        Raises BadRequest if it is not let in, Unavailable or CommitUnknown if the cluster cannot change now.
+        Raises BadRequest if the node is rejected, and Unavailable or CommitUnknown if the membership cannot change now.
         """
         try:
             asked, given = _bytes(challenge), _bytes(proof)
@@ -105,7 +105,7 @@ class Admission:
         return {"grant": base64.b64encode(grant).decode()}
 
     async def _admit(self, candidate: Candidate) -> None:
-        """Put the node among the learners. It becomes a voter when it has caught up and stays in touch."""
+        """Add the node as a learner. Autopilot promotes it once it has caught up and is stable."""
         members = self._log.members
         require_admissible(members, candidate, self._log.peers())
         self._membership.require_open()
@@ -114,13 +114,13 @@ class Admission:
             NodeRecord(cluster_address=f"https://{candidate.address}", non_voter=candidate.non_voter),
         )
         if candidate.node_id in members:
-            # It may come back with an empty disk: nothing that it had acknowledged may count.
+            # The node may return with an empty disk, so its earlier acknowledgments must not count.
             await self._membership.change(lambda now: _without(now, candidate, self._log.peers()))
             _log.info("member of this name removed, it comes back empty", node_id=candidate.node_id)
         await self._membership.change(lambda now: _with(now, candidate))
 
     def _ready(self) -> Challenger:
-        """The challenger for today's root key."""
+        """Return the challenger for the current root key."""
         generation = self._barrier.generation("keys")
         if self._challenger is None or generation != self._generation:
             self.close()
@@ -130,19 +130,22 @@ class Admission:
 
 
 def _with(members: Members, candidate: Candidate) -> Members:
-    """The members with a new learner, if that still may be. Raises JoinRefused."""
+    """Return the members with the candidate as a learner. Raises JoinRefused if it is no longer admissible."""
     require_admissible(members, candidate)
     return members.with_learner(candidate.node_id, candidate.address)
 
 
 def _without(members: Members, candidate: Candidate, peers: list[PeerStatus]) -> Members:
-    """The members without the candidate's forerunner. Raises JoinRefused if that may not go any more."""
+    """Return the members without the old node of the candidate's ID.
+
+    Raises JoinRefused if that is no longer allowed.
+    """
     require_admissible(members, candidate, peers)
     return members.without(candidate.node_id)
 
 
 def _bytes(text: str) -> bytes:
-    """Raises BadRequest."""
+    """Decode a base64 value. Raises BadRequest."""
     try:
         return base64.b64decode(text[:TEXT_CHARACTERS_MAX], validate=True)
     except (binascii.Error, ValueError) as error:

@@ -1,8 +1,8 @@
-"""The cluster's own certificate authority, behind the barrier: every unsealed node makes its certificate itself.
+"""The cluster's own CA, stored behind the barrier. Every unsealed node issues its own certificate.
 
-Each year, and with each rekey, another authority follows. Nobody is cut off by that: the new one signs when every
-member has told that it trusts it, and the old one ends when every member has told that it shows a certificate of the
-new one. A member that is down holds both up until it is back or removed.
+The CA is rotated yearly and on every rekey, without disconnecting any node. The new CA starts signing once every member
+has reported that it trusts it. The old CA is retired once every member has reported that it presents a certificate from
+the new one. A member that is down blocks both steps until it returns or is removed.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -22,14 +22,14 @@ _log = structlog.get_logger("core.ha")
 
 ROTATION_SECONDS: Final = 365 * 86_400.0
 SETTLING_SECONDS: Final = 86_400.0
-"""When members of the first release, which tell nothing, trust a new authority: far later than any lags behind."""
+"""Members of the first release do not report trust. They are assumed to trust a new CA after this generous delay."""
 
 _VIEW: Final = "core/raft/"
 _PATH: Final = "authorities"
 
 
 class StoredAuthority(Struct, frozen=True):
-    """One authority as it is stored. `made` is in Unix seconds. It `signs` once every member trusts it."""
+    """A stored CA. `made` is its creation time in Unix seconds. It `signs` once every member trusts it."""
 
     certificate: bytes
     key: bytes
@@ -38,28 +38,29 @@ class StoredAuthority(Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """What members call it."""
+        """Return the fingerprint by which members refer to this CA."""
         return sha256(self.certificate).hexdigest()[:32]
 
     def __repr__(self) -> str:
-        """Show no key."""
+        """Omit the key."""
         return f"<StoredAuthority {self.made:.0f}>"
 
 
 def signer(authorities: Sequence[StoredAuthority]) -> StoredAuthority:
-    """Which of the authorities, oldest first, makes certificates now."""
+    """Return the CA that currently issues certificates. `authorities` is ordered oldest first."""
     return next((each for each in reversed(authorities) if each.signs), authorities[0])
 
 
 def is_rotation_due(authorities: Sequence[StoredAuthority], now: float) -> bool:
-    """Whether another authority should follow the newest one."""
+    """Return whether a new CA should be generated."""
     return not authorities or now - authorities[-1].made >= ROTATION_SECONDS
 
 
 def followed(authorities: Sequence[StoredAuthority], added: StoredAuthority, now: float) -> tuple[StoredAuthority, ...]:
-    """The authorities with one more. Those of which nobody can have a certificate are forgotten.
+    """Return the CAs with `added` appended, dropping those from which no member can have a certificate.
 
-    A member may show one of the oldest or of the one that signs; one of the first release, of the newest settled one.
+    A member may present a certificate from the oldest CA or the signing CA. A member of the first release may present
+    one from the latest CA that is older than `SETTLING_SECONDS`.
     """
     if not authorities:
         return (replace(added, signs=True),)
@@ -71,7 +72,7 @@ def followed(authorities: Sequence[StoredAuthority], added: StoredAuthority, now
 def reviewed(
     authorities: tuple[StoredAuthority, ...], members: Collection[NodeRecord], now: float
 ) -> tuple[StoredAuthority, ...]:
-    """The authorities after what `members` tell: one step nearer to the newest one alone, if all are ready."""
+    """Return the CAs after the next rotation step, or unchanged unless all `members` have reported being ready."""
     newest, signing = authorities[-1], signer(authorities)
     if signing is not authorities[0] and all(each.shows == signing.name for each in members):
         return authorities[authorities.index(signing) :]
@@ -82,7 +83,7 @@ def reviewed(
 
 
 class AuthorityStore:
-    """Keeps the authorities. `now` gives Unix seconds."""
+    """Stores and rotates the cluster's CAs. `now` returns Unix seconds."""
 
     def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
         self._view = barrier.view(_VIEW)
@@ -90,16 +91,16 @@ class AuthorityStore:
 
     @property
     def index(self) -> int:
-        """Changes when the authorities do; 0 while there are none. Raises BarrierSealed."""
+        """Return the log index of the last change to the CAs, or 0 if there are none. Raises BarrierSealed."""
         return self._view.index_of(_PATH)
 
     @property
     def all(self) -> tuple[StoredAuthority, ...]:
-        """Every authority that is trusted, oldest first. Raises BarrierSealed."""
+        """Return all trusted CAs, oldest first. Raises BarrierSealed."""
         return self._view.get_checked(_PATH, _decode) or ()
 
     def credentials(self, node_id: str) -> Credentials | None:
-        """A new certificate for a node, with everybody it is to trust; None while the cluster has no authority."""
+        """Issue a node certificate together with the CAs to trust. Return None if the cluster has no CA yet."""
         authorities = self.all
         if not authorities:
             return None
@@ -109,18 +110,18 @@ class AuthorityStore:
         return issue(authority, node_id, self._now(), also_trusted=others)
 
     def told(self, record: NodeRecord) -> NodeRecord:
-        """What a node tells of itself, with which authorities it trusts and shows since it has made its certificate."""
+        """Add to a node's record the latest CA that it trusts and the CA that issued its certificate."""
         authorities = self.all
         if not authorities:
             return record
         return replace(record, trusts=authorities[-1].name, shows=signer(authorities).name)
 
     def renewed(self) -> dict[str, bytes]:
-        """The record with another authority, to be written together with a new root key."""
+        """Return the storage record with a new CA added, to be written together with a new root key."""
         return {_VIEW + _PATH: msgpack.encode(followed(self.all, self._made(), self._now()))}
 
     async def replace(self) -> None:
-        """Have another authority follow now. On the active node."""
+        """Start a CA rotation now. Call on the active node."""
         added = self._made()
         with self._view.transaction() as tx:
             known = tx.get_checked(_PATH, _decode) or ()
@@ -129,9 +130,9 @@ class AuthorityStore:
         _log.info("cluster authority made", trusted=len(self.all))
 
     async def maintain(self, members: Collection[NodeRecord]) -> None:
-        """Make the first authority, or the next one when it is due, and take the next step. On the active node.
+        """Generate the first CA, or a new one when it is due, and advance the rotation. Call on the active node.
 
-        `members` is what every member tells of itself.
+        `members` holds the record that each member has reported.
         """
         if is_rotation_due(self.all, self._now()):
             await self.replace()

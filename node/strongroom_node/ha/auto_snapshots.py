@@ -1,4 +1,4 @@
-"""Automatic snapshots: the active node saves one whenever a schedule says so, and deletes the oldest ones."""
+"""Automated snapshots: the active node saves them on a schedule and deletes the oldest ones."""
 
 import asyncio
 import contextlib
@@ -27,7 +27,7 @@ INTERVAL_SECONDS_MIN: Final = 60
 RETAINED_MAX: Final = 1000
 SCHEDULES_MAX: Final = 64
 RETRY_SECONDS: Final = 300.0
-"""After a failure, unless the schedule itself comes sooner."""
+"""Retry delay after a failure, unless the schedule's interval is shorter."""
 
 LOOK_SECONDS_MAX: Final = 60.0
 _STRIDE_BYTES: Final = 16 << 20
@@ -39,7 +39,7 @@ _STAMP: Final = r"-\d{8}T\d{6}Z-\d+"
 
 
 class Schedule(Struct, frozen=True, kw_only=True):
-    """How often, where and how many. Vault's names; `interval` is seconds, `local_max_space` bytes."""
+    """A snapshot schedule, with Vault's field names. `interval` is in seconds and `local_max_space` in bytes."""
 
     interval: int = 0
     retain: int = 1
@@ -49,7 +49,7 @@ class Schedule(Struct, frozen=True, kw_only=True):
     local_max_space: int = 0
 
     def fault(self) -> str:
-        """What is wrong with it, empty if nothing is."""
+        """Return the validation error, or an empty string if the schedule is valid."""
         if self.storage_type != "local":
             return f'storage_type "{self.storage_type[:40]}" is not available in this version; there is "local"'
         if self.interval < INTERVAL_SECONDS_MIN:
@@ -64,7 +64,7 @@ class Schedule(Struct, frozen=True, kw_only=True):
 
 
 class Outcome(Struct, frozen=True, kw_only=True):
-    """How the last attempts of a schedule went. Times are Unix seconds, 0 for never."""
+    """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never."""
 
     errors: int = 0
     tried: float = 0.0
@@ -76,14 +76,14 @@ class Outcome(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One that is under way."""
+    """A snapshot in progress."""
 
     started: float
     url: str
 
 
 def next_start(schedule: Schedule, outcome: Outcome, now: float) -> float:
-    """When the next snapshot is due: at once for a new schedule, and for one whose time passed while nobody led."""
+    """Return when the next snapshot is due. A new schedule, or one missed without a leader, is due immediately."""
     if not outcome.tried:
         return now
     pause = min(schedule.interval, RETRY_SECONDS) if outcome.errors else schedule.interval
@@ -91,23 +91,23 @@ def next_start(schedule: Schedule, outcome: Outcome, now: float) -> float:
 
 
 class Observer(Protocol):
-    """Who counts."""
+    """The metrics sink for automated snapshots."""
 
     def snapshot_saved(self, name: str, seconds: float, size: int) -> None:
-        """A schedule has saved a snapshot."""
+        """Record a saved snapshot."""
         ...
 
     def snapshot_failed(self, name: str) -> None:
-        """A schedule could not."""
+        """Record a failed snapshot."""
         ...
 
     def snapshots_rotated(self, name: str, seconds: float) -> None:
-        """Old snapshots of a schedule were deleted."""
+        """Record the deletion of a schedule's old snapshots."""
         ...
 
 
 class AutoSnapshots:
-    """Keeps the schedules, and runs them on the active node. `now` gives Unix seconds."""
+    """Stores the schedules and runs them on the active node. `now` returns Unix seconds."""
 
     def __init__(
         self,
@@ -125,33 +125,33 @@ class AutoSnapshots:
         self._now = now
         self._worker = Worker("auto-snapshot")
         self._attempts: dict[str, Attempt] = {}
-        self._unwritten: dict[str, Outcome] = {}  # what could not be written down, for want of space perhaps
+        self._unwritten: dict[str, Outcome] = {}  # outcomes not persisted, as on a full disk
         self._changed = asyncio.Event()
         self.usage: dict[str, tuple[int, int]] = {}
-        """Files and bytes of each schedule here, as they were after its last snapshot."""
+        """Each schedule's file count and total bytes on this node, as of its last snapshot."""
 
-    # What is asked and told
+    # Configuration and status
 
     def names(self) -> list[str]:
-        """All schedules."""
+        """Return the names of all schedules."""
         return self._schedules.list_page("", limit=SCHEDULES_MAX)
 
     def schedule(self, name: str) -> Schedule | None:
-        """A schedule, if there is one of this name."""
+        """Return the named schedule, or None if it does not exist."""
         return self._schedules.get_checked(name, _decode_schedule) if _NAME.fullmatch(name) else None
 
     def outcome(self, name: str) -> Outcome:
-        """How its last attempts went."""
+        """Return the status of a schedule's latest attempts."""
         written = self._outcomes.get_checked(name, _decode_outcome) or Outcome()
         known = self._unwritten.get(name)
         return known if known is not None and known.tried > written.tried else written
 
     def attempt(self, name: str) -> Attempt | None:
-        """What is under way; only known to the active node."""
+        """Return the schedule's snapshot in progress, if any. Only the active node has this information."""
         return self._attempts.get(name)
 
     async def configure(self, name: str, changes: dict[str, Any]) -> None:
-        """Make a schedule, or change what is given of one. Raises BadRequest."""
+        """Create a schedule or update the given fields. Raises BadRequest."""
         if not _NAME.fullmatch(name):
             raise BadRequest("a name is 1 to 128 letters, digits, dots, dashes and underscores, without a dot first")
         with self._schedules.transaction() as tx:
@@ -170,7 +170,7 @@ class AutoSnapshots:
         self._changed.set()
 
     async def delete(self, name: str) -> None:
-        """Forget a schedule; its files stay."""
+        """Delete a schedule, but not its snapshot files."""
         if not _NAME.fullmatch(name):
             return
         with self._schedules.transaction() as tx:
@@ -180,10 +180,10 @@ class AutoSnapshots:
         await tx.commit()
         self.usage.pop(name, None)
 
-    # The duty
+    # Background task on the active node
 
     async def run(self) -> None:
-        """Save what is due, one after the other, until cancelled."""
+        """Save the snapshots that are due, one at a time, until cancelled."""
         while True:
             self._changed.clear()
             now = self._now()
@@ -197,7 +197,7 @@ class AutoSnapshots:
                     await self._changed.wait()
 
     def close(self) -> None:
-        """End the thread."""
+        """Stop the worker thread."""
         self._worker.close()
 
     def _all(self) -> Iterator[tuple[str, Schedule]]:
@@ -207,7 +207,7 @@ class AutoSnapshots:
                 yield name, schedule
 
     async def take(self, name: str) -> None:
-        """Save a snapshot of a schedule now, and write down how that went."""
+        """Save a schedule's snapshot now and record the outcome."""
         schedule, before = self.schedule(name), self.outcome(name)
         if schedule is None:
             return
@@ -236,16 +236,16 @@ class AutoSnapshots:
         self._unwritten[name] = outcome
         try:
             await tx.commit()
-        except StorageError as error:  # else it would be due again at once
+        except StorageError as error:  # the outcome stays in memory, or it would be due again immediately
             _log.warning("outcome of an automatic snapshot not written down", schedule=name, reason=str(error))
         else:
             del self._unwritten[name]
 
     async def _save(self, name: str, schedule: Schedule, started: float) -> tuple[Path, int]:
-        """Write one file, whole or not at all; where it is, and its size."""
+        """Write one snapshot file atomically and return its path and size."""
         with await self._worker.run(Folder, self._folders.place(schedule.path_prefix)) as folder:
             for left in await self._worker.run(folder.stored, _pattern(name, schedule, SUFFIX + INCOMPLETE)):
-                await self._worker.run(folder.delete, left.name)  # of a save that was broken off
+                await self._worker.run(folder.delete, left.name)  # left by an interrupted save
             before = sum(
                 stored.size for stored in await self._worker.run(folder.stored, _pattern(name, schedule, SUFFIX))
             )
@@ -263,7 +263,7 @@ class AutoSnapshots:
                         await self._write(piece, folder, schedule, before + pieces.size)
                     await self._worker.run(folder.finish, draft, final)
                 except FileExistsError:
-                    raise  # it is somebody else's
+                    raise  # not our file, so do not delete it
                 except BaseException:
                     folder.delete(draft)
                     raise
@@ -281,7 +281,7 @@ class AutoSnapshots:
         await self._worker.run(folder.write, data)
 
     async def _rotate(self, name: str, schedule: Schedule) -> None:
-        """Delete the oldest snapshots that are more than are to be kept."""
+        """Delete the oldest snapshots in excess of `retain`."""
         clock = time.monotonic()
         try:
             with await self._worker.run(Folder, self._folders.place(schedule.path_prefix)) as folder:
@@ -299,7 +299,7 @@ class AutoSnapshots:
 
 
 def _pattern(name: str, schedule: Schedule, ending: str) -> re.Pattern[str]:
-    """The names of a schedule's own files, and of no other's."""
+    """Return a pattern that matches this schedule's file names and no other schedule's."""
     return re.compile(re.escape(f"{schedule.file_prefix}-{name}") + _STAMP + re.escape(ending))
 
 

@@ -32,7 +32,7 @@ _PATH: Final = "autopilot"
 
 
 class Autopilot:
-    """Keeps the health of the members. `monotonic` never goes back, `now` gives Unix seconds."""
+    """Tracks the health of the members. `monotonic` returns monotonic seconds and `now` returns Unix seconds."""
 
     def __init__(
         self,
@@ -54,11 +54,11 @@ class Autopilot:
         self._health: dict[str, Health] = {}
 
     def config(self) -> AutopilotConfig:
-        """How it is set up."""
+        """Return the autopilot configuration."""
         return self._view.get_checked(_PATH, _decode) or AutopilotConfig()
 
     async def configure(self, changes: dict[str, Any]) -> None:
-        """Change some of the settings. Raises BadRequest for a set that is not allowed."""
+        """Update the given settings. Raises BadRequest if the resulting configuration is invalid."""
         with self._view.transaction() as tx:
             known = tx.get_checked(_PATH, _decode) or AutopilotConfig()
             fields = {name: getattr(known, name) for name in AutopilotConfig.__slots__}
@@ -69,14 +69,14 @@ class Autopilot:
         await tx.commit()
 
     async def run(self) -> None:
-        """Look and act until cancelled. What was seen in an earlier time in office says nothing now."""
+        """Check and reconcile the members until cancelled. Health data from an earlier term is discarded."""
         self._health = {}
         while True:
             await self._act()
             await asyncio.sleep(self._update_seconds)
 
     def state(self) -> dict[str, Any]:
-        """What `sys/storage/raft/autopilot/state` tells."""
+        """Return the response data of `sys/storage/raft/autopilot/state`."""
         peers, health = self._look(), self._health
         known = {peer.node_id: peer for peer in peers if peer.node_id in health}
         servers = {node_id: self._server(peer, health[node_id]) for node_id, peer in known.items()}
@@ -91,7 +91,7 @@ class Autopilot:
         }
 
     def _look(self) -> list[PeerStatus]:
-        """What this node, which leads, sees now; the health follows."""
+        """Return the leader's current view of the members and update their health."""
         peers = [
             PeerStatus(
                 seen.node_id,

@@ -1,4 +1,4 @@
-"""The certificate by which the other nodes know this one."""
+"""The certificate that identifies this node to its peers."""
 
 from collections.abc import Callable
 
@@ -7,7 +7,7 @@ from strongroom_node.ha.authority import AuthorityStore
 
 
 class NodeCertificate:
-    """Made by the cluster's authority, and given to `connect`. `now` gives Unix seconds."""
+    """A certificate issued by the cluster's CA and passed to `connect`. `now` returns Unix seconds."""
 
     def __init__(
         self,
@@ -16,27 +16,27 @@ class NodeCertificate:
         connect: Callable[[Credentials], None],
         now: Callable[[], float],
     ) -> None:
-        """There is none before `renew`."""
+        """Start without a certificate; `renew` issues the first."""
         self._authority = authority
         self._node_id = node_id
         self._connect = connect
         self._now = now
-        self._index = -1  # of the authorities that it was made with
+        self._index = -1  # log index of the CAs that it was issued with
         self._credentials: Credentials | None = None
 
     @property
     def is_made(self) -> bool:
-        """Whether there is one."""
+        """Return whether a certificate has been issued."""
         return self._credentials is not None
 
     def forget(self) -> None:
-        """Have the next `renew` make another one: the same index may stand for other authorities now."""
+        """Force the next `renew` to issue a certificate, because the same index may now refer to different CAs."""
         self._index = -1
 
     def renew(self) -> bool:
-        """Make another one when it is due, or when the authorities have changed; whether one was made.
+        """Issue a certificate if renewal is due or the CAs have changed, and return whether one was issued.
 
-        Raises what `connect` raises, and then the next call tries again.
+        An error from `connect` propagates, and the next call retries.
         """
         index = self._authority.index
         if self._credentials is not None and index == self._index and not renewal_due(self._credentials, self._now()):

@@ -1,4 +1,4 @@
-"""This node as a member of a cluster: joins the parts of `ha/`. Only nodes with `storage "raft"` have one."""
+"""This node as a cluster member: assembles the components of `ha/`. Used only with `storage "raft"`."""
 
 import asyncio
 import time
@@ -36,26 +36,26 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("core.ha")
 
 ECHO_SECONDS: Final = 2.0
-"""How often a standby tells the active node of itself, and every node looks after its certificate."""
+"""Interval at which a standby sends its record to the active node, and every node checks its certificate."""
 
 REMOVED: Final = "this node was removed from its cluster; to join again it needs an empty storage folder"
 REMOVED_SECONDS: Final = 0.5
-"""How long a node that finds itself no member any more waits for a leader that knows better."""
+"""How long a node that is missing from its configuration waits for a leader with a newer one."""
 
 ALONE_SECONDS_MAX: Final = 10.0
-"""For a node without others to apply what its journal holds."""
+"""Timeout for a single-voter node to apply its journal and become active."""
 
 ECHO: Final = {KIND: "echo"}
 FOR_ALL: Final = ROOT_KEYS | {ADDRESS[KIND]}
-"""What every member answers, whoever is active."""
+"""The message kinds that every member handles, whether or not it is active."""
 
 CEREMONY: Final = {KIND: "ceremony"}
-"""Of nodes of the first release; the others send requests."""
+"""The message kind for ceremony steps in the first release. Later versions forward them as ordinary requests."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterFacts:
-    """What a node tells others of itself, where addresses are URLs; and where it may write automatic snapshots."""
+    """A node's advertised identity, with addresses as URLs, and the directories allowed for automated snapshots."""
 
     node_id: str
     api_address: str
@@ -65,25 +65,25 @@ class ClusterFacts:
 
 
 class Events(Protocol):
-    """Whom a cluster tells what happens to this node."""
+    """The callbacks through which the cluster reports events that affect this node."""
 
     def lost(self) -> None:
-        """The node must be sealed: it was removed, or cannot follow a change of the keys. Told once."""
+        """Seal the node, because it was removed or cannot follow a key change. Called once."""
         ...
 
     def locked_out(self) -> None:
-        """The store has other keys now, and the barrier is closed."""
+        """Handle a lockout: the store now has different keys, and the barrier has been sealed."""
         ...
 
     def replaced(self) -> None:
-        """The whole state is another one."""
+        """Handle the replacement of the entire state."""
         ...
 
 
 class Cluster:
-    """Owns what a node needs to be one of several; `enter` after each unseal, `leave` before each seal.
+    """Owns a node's cluster components. Call `enter` after each unseal and `leave` before each seal.
 
-    `origin` is what a snapshot tells of where it comes from.
+    `origin` returns the metadata that identifies the source of a snapshot.
     """
 
     def __init__(
@@ -133,10 +133,10 @@ class Cluster:
         store.log.after_apply(self._after_apply)
         store.on_replaced.append(self._replaced)
 
-    # --- life
+    # --- lifecycle
 
     async def found(self) -> None:
-        """Begin a cluster of this node, before it has any key. Raises BadRequest if it belongs to one."""
+        """Bootstrap a single-node cluster before initialization. Raises BadRequest if the node is in another one."""
         log = self.log
         if log.members.addresses and set(log.members.addresses) != {self.facts.node_id}:
             raise BadRequest("this node belongs to a cluster already")
@@ -146,7 +146,7 @@ class Cluster:
         await self._until_alone_active()
 
     async def enter(self) -> None:
-        """Take part, as the barrier is open now. Raises BadRequest if this node was removed from its cluster."""
+        """Start participating in the cluster after unsealing. Raises BadRequest if this node was removed."""
         if self.log.core.configuration.is_removed:
             raise BadRequest(REMOVED)
         self._is_lost = False
@@ -159,7 +159,7 @@ class Cluster:
         await self._until_alone_active()
 
     async def _until_alone_active(self) -> None:
-        """A node that is the only voter has nobody to wait for: it is active when it is unsealed."""
+        """Wait for a sole voter to become active, so that it is active by the time unsealing completes."""
         if set(self.log.members.voters) != {self.facts.node_id}:
             return
         deadline = asyncio.get_running_loop().time() + ALONE_SECONDS_MAX
@@ -167,14 +167,14 @@ class Cluster:
             await self.log.next_change(ALONE_SECONDS_MAX)
 
     async def leave(self) -> None:
-        """Take no part any more."""
+        """Stop participating in the cluster."""
         self.admission.close()
         self.snapshots.stop()
         await self.restorer.stop()
         await self.store.leave()
 
     def close(self) -> None:
-        """End the threads, once the node has left for good."""
+        """Stop the threads once the node has left permanently."""
         if self._judging is not None:
             self._judging.cancel()
         self.snapshots.close()
@@ -182,16 +182,16 @@ class Cluster:
         self.restorer.close()
 
     async def begin(self) -> None:
-        """What the active node does first: see that there are certificates, and tell of itself."""
+        """Run the active node's first tasks: ensure that a CA and a certificate exist, and store its own record."""
         await self.authority.maintain(self._told())
         self._renew()
         self.roster.begin()
         await self.note(self.facts.node_id, self.authority.told(self._own))
 
-    # --- all the time
+    # --- background tasks
 
     async def look_after(self) -> None:
-        """Tell the active node of this one, and keep certificate and root key those of now. Runs until cancelled."""
+        """Send echoes to the active node, and keep the certificate and root key current. Runs until cancelled."""
         others = {name: record for name, record in self.roster.all().items() if name != self.facts.node_id}
         for setting, address, other in shared_addresses(self._own, others):
             _log.warning("address is that of another member too", setting=setting, address=address, other=other)
@@ -214,12 +214,12 @@ class Cluster:
             await asyncio.sleep(ECHO_SECONDS)
 
     async def heard(self, node_id: str, payload: bytes) -> None:
-        """Another node tells of itself; on the active node."""
+        """Handle another node's echo on the active node."""
         await self.note(node_id, decode_echo(payload))
 
     async def note(self, node_id: str, told: NodeRecord) -> None:
-        """Write down what a node tells of itself; the members follow if its cluster address is another one."""
-        address = told.cluster_address.rpartition("://")[2]  # older nodes send the scheme as it was configured
+        """Store the record that a node reports, and update the configuration if its cluster address changed."""
+        address = told.cluster_address.rpartition("://")[2]  # older nodes send the scheme as configured
         known = self.log.members.addresses.get(node_id, address)
         is_moved = address not in {"", known}
         if is_moved and node_id != self.facts.node_id and not await has_left(self.store.peering, node_id, known, told):
@@ -235,13 +235,13 @@ class Cluster:
             _log.info("member has another address", node_id=node_id, address=address)
 
     async def answer(self, request: Forwarded) -> Answer:
-        """What any member is told, whichever node leads; `request` is of `FOR_ALL`. Raises ForwardRefused."""
+        """Handle a message whose kind is in `FOR_ALL`, on any member. Raises ForwardRefused."""
         if request.header.get(KIND) == ADDRESS[KIND]:
             return Answer({}, self.facts.cluster_address.encode())
         return await self.succession.answer(request)
 
     def _told(self) -> list[NodeRecord]:
-        """What every member tells of itself."""
+        """Return the stored record of every member."""
         return [self.roster.find(node_id) for node_id in self.log.members.addresses]
 
     def _renew(self) -> None:
@@ -249,15 +249,15 @@ class Cluster:
             _log.info("certificate made", node_id=self.facts.node_id)
 
     def _after_apply(self, _index: int) -> None:
-        """What was applied may be new keys, or that this node is none of the members any more."""
+        """Check whether the applied entries changed the keys or removed this node."""
         self.succession.refresh()
         if self.log.core.configuration.is_removed and self._judging is None:
             self._judging = asyncio.get_running_loop().call_later(REMOVED_SECONDS, self._judge)
 
     def _judge(self) -> None:
-        """This node was no member a moment ago. That counts when its leader is silent about it.
+        """Seal this node if it is still missing from the configuration and no longer hears from a leader.
 
-        A node that catches up passes through configurations from before it came; its leader goes on speaking to it.
+        A node that is catching up passes through configurations from before it joined, but its leader stays in contact.
         """
         self._judging = None
         if not self.log.core.configuration.is_removed:
@@ -268,14 +268,14 @@ class Cluster:
             self._give_up("this node was removed from its cluster")
 
     def _replaced(self) -> None:
-        """Another state took the place of this node's: a restored snapshot, or that of a leader far ahead."""
+        """Handle the replacement of this node's state by a restore or by a leader's snapshot."""
         self._certificate.forget()
         self.admission.close()
         self.succession.replaced()
         self._events.replaced()
 
     def _lock_out(self, reason: str) -> None:
-        """Close the barrier; its seal, or its operators, can open what is stored now."""
+        """Seal the barrier. Auto-unseal or the operators can unseal the new store."""
         self._barrier.seal()
         self._is_lost = True
         _log.warning("node is locked out, the store has other keys", reason=reason)
@@ -288,7 +288,7 @@ class Cluster:
             self._events.lost()
 
     async def _forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> Answer:
-        """Have the active node answer, in words that it knows."""
+        """Forward a message to the active node, in a format that its version understands."""
         if self.log.members.format == OLDEST and header == REQUEST:
             try:
                 ceremony = as_ceremony(payload)
@@ -298,20 +298,20 @@ class Cluster:
                 header, payload = CEREMONY, ceremony
         return await self.store.forward(header, payload, patience_seconds)
 
-    # --- what is told
+    # --- status
 
     @property
     def is_removed(self) -> bool:
-        """Whether this node was a member and is none any more, by what it knows or by what the others say."""
+        """Return whether this node was removed, according to its own configuration or to its peers."""
         return self.log.core.configuration.is_removed or self.log.is_excluded
 
     def active_address(self) -> str:
-        """The API address of the active node, empty if it is not known."""
+        """Return the active node's API address, or an empty string if it is unknown."""
         leader = self.log.leader
         return self.roster.find(leader).api_address if leader else ""
 
     def leader(self, active_since: str) -> dict[str, Any]:
-        """Who is active, as `sys/leader` tells it."""
+        """Return the response data of `sys/leader`."""
         record = self.roster.find(self.log.leader) if self.log.leader else NodeRecord()
         return {
             **shown_leader(record, active_since, is_self=self.log.is_active),
@@ -320,7 +320,7 @@ class Cluster:
         }
 
     def nodes(self) -> list[dict[str, Any]]:
-        """Every member as `sys/ha-status` tells it; only the active node knows when it heard last of whom."""
+        """Return the members for `sys/ha-status`. Only the active node knows the time of each one's last echo."""
         told = []
         for node_id, address in sorted(self.log.members.addresses.items()):
             record = self.roster.find(node_id)
@@ -331,13 +331,13 @@ class Cluster:
         return told
 
     async def hand_over(self) -> bool:
-        """Before this node stops: let another voter lead. Whether one leads or will."""
+        """Transfer leadership before this node stops. Return whether another node is or will be the leader."""
         if self.log.is_active:
             return await self.log.hand_over()
         return self.log.leader is not None
 
     async def step_down(self) -> None:
-        """Hand leadership to another voter. Raises Unavailable if there is none that could take it."""
+        """Transfer leadership to another voter. Raises Unavailable if there are others and none takes over."""
         if not await self.log.hand_over() and len(self.log.members.voters) > 1:
             raise Unavailable("no other voter could take over")
         note_act()

@@ -49,22 +49,22 @@ class DrillCluster(Protocol):
 
     @property
     def store(self) -> ClusterStore:
-        """The storage of this node."""
+        """Return this node's storage."""
         ...
 
     @property
     def gateway(self) -> Gateway:
-        """The route to the active node."""
+        """Return the route to the active node."""
         ...
 
     @property
     def roster(self) -> Roster:
-        """The addresses of all nodes."""
+        """Return the records of all nodes."""
         ...
 
     @property
     def restorer(self) -> Restorer:
-        """The snapshot restore, if one is running."""
+        """Return the component that restores snapshots."""
         ...
 
     def list_standbys(self) -> Standbys:

@@ -39,7 +39,7 @@ class DrillRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def expire_time(self) -> float:
-        """The time at which the cooldown ends and the temporary mount is removed."""
+        """Return the time at which the cooldown ends and the temporary mount is removed."""
         return self.start_time + WARMUP_SECONDS + self.seconds + COOLDOWN_SECONDS
 
     def is_expired(self, now: float) -> bool:

@@ -1,6 +1,7 @@
-"""Joins this new node to a cluster: finds a member, proves to have the seal, and is let in.
+"""The joining node's side of a join: find a member, prove access to the seal, and receive credentials.
 
-Until the seal is open the node only holds an invitation: it knows which seal that is and asks for the shares of it.
+Until it is unsealed, the node holds only an invitation, which identifies the cluster's seal and the key shares that it
+needs.
 """
 
 import base64
@@ -36,12 +37,12 @@ _ANSWER: Final = "sys/storage/raft/bootstrap/answer"
 
 
 class JoinUnanswered(Exception):
-    """No member could be asked, or none would have this node; the message says why, for logs and for the operator."""
+    """No member was reachable, or none accepted this node. The message gives the reason, for logs and the operator."""
 
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
-    """What a member told: where it is, how the cluster is sealed, and the join key, wrapped by that seal."""
+    """A member's response to a join attempt: its address, the seal configuration, and the wrapped join key."""
 
     target: JoinTarget
     address: str
@@ -51,7 +52,7 @@ class Invitation:
 
 
 class Asking:
-    """Asks members, as `candidate`, whichever of `targets` answers first."""
+    """The join client. It contacts `targets` in order on behalf of `candidate`."""
 
     def __init__(self, candidate: Candidate, targets: Sequence[JoinTarget]) -> None:
         self.candidate = candidate
@@ -59,7 +60,7 @@ class Asking:
         self._repeats = Repeats(time.monotonic)
 
     async def invitation(self) -> Invitation:
-        """The first invitation that any of the targets gives. Raises JoinUnanswered."""
+        """Return an invitation from the first target that provides one. Raises JoinUnanswered."""
         reasons = []
         for target in self._targets:
             try:
@@ -75,7 +76,7 @@ class Asking:
         raise JoinUnanswered("; ".join(reasons) or "there is nobody to ask")
 
     async def grant(self, invitation: Invitation, join_key: SecretBytes) -> Grant:
-        """Prove to hold the join key, and be let in. Raises JoinUnanswered."""
+        """Prove possession of the join key and return the grant. Raises JoinUnanswered."""
         try:
             return await self._granted(invitation, join_key)
         except JoinUnanswered as error:
@@ -106,9 +107,9 @@ class Asking:
         return await self._post(target, address, _CHALLENGE, {"server_id": self.candidate.node_id})
 
     async def _post(self, target: JoinTarget, address: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        """The data of an answer. Raises JoinUnanswered."""
+        """Send a POST request and return the response's `data`. Raises JoinUnanswered."""
         await load("aiohttp")
-        import aiohttp  # noqa: PLC0415  -- loaded by now; a member has nobody to ask
+        import aiohttp  # noqa: PLC0415  -- loaded above; only a joining node needs it
 
         timeout = aiohttp.ClientTimeout(total=ASK_SECONDS_MAX)
         url = f"{address.rstrip('/')}/v1/{path}"
@@ -136,7 +137,7 @@ class Asking:
 
 
 def _reason(error: Exception) -> str:
-    """In the same words each time: those of aiohttp name an object's place in memory."""
+    """Describe a connection error with a stable message. aiohttp's own messages contain memory addresses."""
     cause = getattr(error, "certificate_error", None) or getattr(error, "os_error", None)
     if isinstance(cause, OSError) and not isinstance(cause, ssl.SSLError) and cause.errno and cause.errno > 0:
         return os.strerror(cause.errno)

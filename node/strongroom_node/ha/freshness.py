@@ -1,7 +1,7 @@
-"""`X-Vault-Index`: the index of a write, which a later read on any node may demand. Pure.
+"""`X-Vault-Index`: the index of a write, which a later read on any node can require. No I/O.
 
-In Vault's form, base64 of `v1:<cluster id>:<index>:0:<check>`, because its client libraries take it apart. The check is
-a CRC-32: who forges an index only makes a read wait, and be refused.
+The value has Vault's format, base64 of `v1:<cluster id>:<index>:0:<check>`, because Vault's client libraries parse it.
+The check is only a CRC-32: a forged index merely makes that read wait and fail.
 """
 
 import base64
@@ -22,7 +22,7 @@ _PARTS: Final = 5
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What a read asks for. `forwards`: rather have the active node answer than wait."""
+    """The index that a read requires. With `forwards`, the read is forwarded to the active node instead of waiting."""
 
     index: int = 0
     forwards: bool = False
@@ -33,15 +33,15 @@ _NOTHING: Final = Wanted()
 
 @lru_cache(maxsize=1)
 def write_index(cluster_id: str, index: int) -> str:
-    """The header's value for a write. Writes that were committed together have the same."""
+    """Return the header value for a write. Writes that were committed together share a value."""
     state = f"v1:{cluster_id}:{index}:0"
     return base64.b64encode(f"{state}:{crc32(state.encode()):08x}".encode()).decode()
 
 
 def wanted_index(headers: Mapping[str, str], cluster_id: Callable[[], str]) -> Wanted:
-    """What the headers of a request ask for.
+    """Parse the consistency headers of a request.
 
-    Raises BadRequest for a value that no server of ours has given, PreconditionFailed for another cluster's.
+    Raises BadRequest for a value that Strongroom did not issue, and PreconditionFailed for one from another cluster.
     """
     value = headers.get(HEADER)
     if value is None:

@@ -1,8 +1,8 @@
-"""Which node answers a request: this one if it can know the answer, else the active one, and each request once.
+"""Decide whether to handle a request locally or forward it to the active node. Each request takes effect only once.
 
-A read is answered where it landed, over state that is not older than anything acknowledged before it came (a read
-index). Everything else goes to the active node. Whatever turns out to write on a standby has written nothing when
-that is noticed, and is sent on whole.
+A read is handled on the node that received it, against state that includes every write acknowledged before it arrived
+(a read index). Everything else is forwarded to the active node. A request that turns out to write on a standby has
+written nothing at that point, and is forwarded in full.
 """
 
 import asyncio
@@ -27,13 +27,13 @@ from strongroom_storage.errors import CommitUnknown, LogBusy, NotActive, Storage
 READS: Final = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN, Operation.HELP})
 
 LEADER_SECONDS_MAX: Final = 5.0
-"""How long a request waits for an active node: several elections. Longer, and clients had better be told."""
+"""How long a request waits for an active node: several elections. After that, an error is more useful to the client."""
 
 FORWARD_SECONDS_MAX: Final = 90.0
-"""How long the active node may take; the listener's own limit is usually met before."""
+"""Timeout for the active node's response. The listener's own timeout usually expires first."""
 
 INDEX_SECONDS_MAX: Final = 2.0
-"""How long a read waits for the index that its caller has seen."""
+"""How long a read waits for the index that its client requires."""
 
 _GOES: Final = frozenset({Where.USUAL, Where.ACTIVE})
 _PAUSE_SECONDS: Final = 0.05
@@ -43,12 +43,12 @@ _NO_FORWARDING: Final = "X-Vault-No-Request-Forwarding"
 _FORWARD: Final = "X-Vault-Forward"
 
 KIND: Final = "kind"
-"""Name of the header field that says what is forwarded."""
+"""The header field that holds the kind of a forwarded message."""
 
 REQUEST: Final = {KIND: "request"}
 
 LEAD: Final = "lead"
-"""Name of the header field with the term in which a request may write, if its sender can find it in the log."""
+"""The header field with the term in which a request may write. Set if the sender can find the write in the log."""
 
 
 Forward = Callable[[Mapping[str, str], bytes, float], Awaitable[Reply]]
@@ -56,15 +56,16 @@ Run = Callable[[Request], Awaitable[Response | None]]
 
 
 class _NothingWritten(ForwardRefused):
-    """The active node is gone, the log has nothing of a request that it was sent, and another one leads already."""
+    """The active node was lost, a new leader is elected, and the log has no write from the forwarded request."""
 
 
 class Gateway:
-    """Answers requests of clients (`handle`) and of other nodes (`handle_forwarded`).
+    """Handles requests from clients (`handle`) and from other nodes (`handle_forwarded`).
 
-    `run` is the pipeline, `where` what a request's path declares, `forward` sends to the active node, `active_address`
-    is the API address of the active node, empty if it is not known; `cluster_id` may be empty too. `traces` are
-    what the log has of requests that were sent there, `answers_again` says which can be answered from that.
+    `run` is the pipeline, `where` returns the routing that a request's path declares, and `forward` sends to the active
+    node. `active_address` and `cluster_id` return an empty string if the value is unknown. `traces` records what
+    forwarded requests have written to the log, and `answers_again` reports whether a request's response can be rebuilt
+    from that.
     """
 
     def __init__(
@@ -90,9 +91,9 @@ class Gateway:
         self.unknown = 0
 
     async def handle(self, request: Request) -> Response | None:
-        """Answer a client's request, here or through the active node.
+        """Handle a client's request locally or by forwarding it to the active node.
 
-        Raises RequestError or StorageError. `RedirectToActive` only if the request certainly was not forwarded.
+        Raises RequestError or StorageError. `RedirectToActive` is raised only if the request certainly had no effect.
         """
         wanted = wanted_index(request.headers, self._cluster_id)
         lead = self._log.lead
@@ -115,16 +116,16 @@ class Gateway:
                     lead = self._log.lead
                     continue
                 except ForwardRefused:
-                    pass  # nothing happened: as soon as somebody else is active, it may be tried there
+                    pass  # the request had no effect, so it can be retried on the next active node
             if time.monotonic() >= deadline:
                 raise self._redirect()
             await self._log.next_change(_PAUSE_SECONDS)
             lead = self._log.lead
 
     async def handle_forwarded(self, request: Request) -> Response | None:
-        """Answer what another node sent here. Raises ForwardRefused if this node is not active and did nothing."""
+        """Handle a forwarded request. Raises ForwardRefused if this node is not active and did nothing."""
         lead = self._log.lead
-        if not lead or lead > request.lead > 0:  # it was sent to this node when it led before
+        if not lead or lead > request.lead > 0:  # it was sent in one of this node's earlier terms
             raise ForwardRefused("this node is not active")
         request.lead = min(lead, request.lead)
         deadline = time.monotonic() + LEADER_SECONDS_MAX
@@ -134,7 +135,7 @@ class Gateway:
             raise ForwardRefused("this node is not active any more") from error
 
     async def send(self, header: Mapping[str, str], payload: bytes) -> Answer:
-        """Have the active node answer something, once it is known who that is. Raises Unavailable or CommitUnknown."""
+        """Send a message to the active node, waiting for one if necessary. Raises Unavailable or CommitUnknown."""
         deadline = time.monotonic() + LEADER_SECONDS_MAX
         while True:
             try:
@@ -145,27 +146,27 @@ class Gateway:
             await self._log.next_change(_PAUSE_SECONDS)
 
     async def fresh(self) -> int:
-        """An index that is applied here and not older than anything acknowledged before. Raises Unavailable."""
+        """Return a locally applied index that covers every write acknowledged so far. Raises Unavailable."""
         return await self._fresh(time.monotonic() + LEADER_SECONDS_MAX)
 
     def may_forward(self, request: Request) -> bool:
-        """Whether the client lets another node answer."""
+        """Return whether the client allows request forwarding."""
         return request.headers.get(_NO_FORWARDING) not in _TRUE
 
-    # Here
+    # Local handling
 
     async def _here(self, request: Request, wanted: Wanted, lead: int, deadline: float) -> Response | None:
-        """Answer over state that is proved to be fresh.
+        """Handle a request locally, against state that is verified to be current.
 
-        On a standby that comes first. The active node has everything unless it is active no more: it answers, and
-        proves that meanwhile. What it writes is its own proof, for nobody else commits it. Raises NotActive if nothing
-        was written and another node has to answer.
+        A standby obtains a read index first. The active node has all writes unless it has lost leadership, so it
+        handles the request and confirms its leadership concurrently. A committed write is proof in itself, because only
+        the leader can commit it. Raises NotActive if nothing was written and another node must handle the request.
         """
         proof: asyncio.Future[int | None] | None = None
         is_read = request.operation in READS
         if not lead or (is_read and self._log.is_behind):
             await self._fresh(deadline)
-            lead = 0  # nothing is left to prove
+            lead = 0  # no confirmation is needed
         elif is_read and (proof := self._log.confirm(lead)) is None:
             lead = 0
         if wanted.index > self._log.applied_index:
@@ -179,7 +180,7 @@ class Gateway:
                 raise CommitUnknown("this node lost leadership half-way") from error
             raise
         except LogBusy:
-            raise  # says nothing of the state; and a full disk may keep this node from proving anything
+            raise  # reveals nothing about the state, and a full disk may prevent confirming leadership
         except (RequestError, StorageError):
             await self._confirm(request, changes, lead, proof, deadline)
             raise
@@ -188,20 +189,20 @@ class Gateway:
         if lead or changes.basis is not None:
             await self._confirm(request, changes, lead, proof, deadline)
         if self._log.era != changes.era and not _is_own_proof(request, changes):
-            # Who may ask was decided by one state and the answer found in another.
+            # The request was authorized against one state and its response was read from another.
             raise Unavailable("a snapshot was restored while this was being answered; ask again")
         request.index = changes.index
         return response
 
     def _changes(self, request: Request) -> Changes:
-        """Where the writes of a request are counted, and signed if another node will look for them."""
+        """Create the tracker for a request's writes, which are signed if the forwarding node will look for them."""
         lead, era = request.lead, self._log.era
         return Changes(era, request=request.id, is_over=lambda: self._log.lead != lead) if lead else Changes(era)
 
     async def _confirm(
         self, request: Request, changes: Changes, lead: int, proof: asyncio.Future[int | None] | None, deadline: float
     ) -> None:
-        """Wait until what was found may be told: all that it rests on has happened, and nobody knows more."""
+        """Wait until the writes that the request has read are committed and leadership is confirmed."""
         if changes.basis is not None:
             await changes.stand()
         if lead and not _is_own_proof(request, changes):
@@ -210,10 +211,10 @@ class Gateway:
     async def _prove(
         self, request: Request, lead: int, proof: asyncio.Future[int | None] | None, deadline: float
     ) -> None:
-        """Wait until it is certain that this node was active all the time; `proof` may have begun.
+        """Wait for confirmation that this node was active throughout. `proof` may be a check already in progress.
 
-        If another node has taken over, the answer may not know what that one acknowledged. Then this raises NotActive
-        if it is certain that nothing was done, else Unavailable.
+        If another node has taken over, the response may miss writes that it acknowledged. This then raises NotActive if
+        the request certainly had no effect, and otherwise Unavailable.
         """
         proof = proof or self._log.confirm(lead)
         while proof is not None and await proof is None:
@@ -239,12 +240,13 @@ class Gateway:
                     raise Unavailable(_CUT_OFF) from error
             await self._log.next_change(_PAUSE_SECONDS)
 
-    # There
+    # Forwarding
 
     def _wants_active(self, request: Request, wanted: Wanted) -> bool:
-        """Whether the active node is to be asked without trying here.
+        """Return whether to forward a request without trying it locally.
 
-        A read whose path only the active node answers is noticed by the pipeline, which has to find the path anyway.
+        Reads of paths that only the active node serves are detected by the pipeline, which has to resolve the path
+        anyway.
         """
         if request.operation in READS:
             if request.wrap_ttl > 0 or request.headers.get(_FORWARD) == "active-node":
@@ -255,7 +257,7 @@ class Gateway:
         return self._where(request) in _GOES
 
     async def _there(self, request: Request) -> Response | None:
-        """The active node's answer. Raises ForwardRefused if surely nothing happened, CommitUnknown if nobody knows."""
+        """Forward a request. Raises ForwardRefused if it had no effect, or CommitUnknown if the outcome is unknown."""
         if request.unread is not None:
             request.data = await request.unread.pass_on()
         try:
@@ -277,9 +279,10 @@ class Gateway:
             self._traces.forget(request.id)
 
     async def _answer_again(self, request: Request, lost: ForwardUnknown) -> Response | None:
-        """Answer a request whose answer was lost, from what the log has of it once another node leads.
+        """Rebuild a lost response from the request's writes in the log, once a new leader is elected.
 
-        Raises _NothingWritten if that is nothing, CommitUnknown if nobody can know or the answer cannot be made.
+        Raises _NothingWritten if there are none, and CommitUnknown if the outcome is unknown or the response cannot be
+        rebuilt.
         """
         deadline = time.monotonic() + LEADER_SECONDS_MAX
         try:
@@ -291,7 +294,7 @@ class Gateway:
                 raise _NothingWritten from lost
             request.written = found[-1].keys
             response = await self._here(request, Wanted(), 0, time.monotonic() + LEADER_SECONDS_MAX)
-        except (RequestError, StorageError) as error:  # no refusal would be true: it has happened, or may have
+        except (RequestError, StorageError) as error:  # a rejection would be false: the write has or may have committed
             raise self._unknown() from error
         request.index = found[-1].entry
         return response
@@ -301,7 +304,7 @@ class Gateway:
         return CommitUnknown("the active node did not say how the request ended")
 
     async def _sent(self, header: Mapping[str, str], payload: bytes) -> tuple[Answer, int]:
-        """The active node's answer, and the index of the newest change it made. Raises CommitUnknown."""
+        """Return the active node's response and the index of its last write. Raises CommitUnknown."""
         try:
             return await self._asked(header, payload)
         except ForwardUnknown as error:
@@ -316,21 +319,21 @@ class Gateway:
             raise Unavailable("the active node's answer cannot be read") from error
 
     def _redirect(self) -> RequestError:
-        """What a client is told that must go to the active node itself."""
+        """Return the error that redirects a client to the active node, or Unavailable if there is none to name."""
         address = "" if self._log.lead else self._active_address()
         return RedirectToActive(address) if address else Unavailable("no active Vault instance found")
 
 
 def _is_own_proof(request: Request, changes: Changes) -> bool:
-    """Whether an answer needs no proof of leadership: it wrote something, or is about this node alone."""
+    """Return whether a response needs no leadership check: the request wrote, or concerns only this node."""
     return not changes.is_nothing or _is_own(request)
 
 
 def _only_looks(request: Request) -> bool:
-    """Whether any node could have answered, so that another one may be asked again."""
+    """Return whether any node could have handled the request, so that it is safe to retry on another."""
     return request.operation in READS or (request.declaration is not None and request.declaration.where is Where.ANY)
 
 
 def _is_own(request: Request) -> bool:
-    """Whether each node answers the path for itself."""
+    """Return whether every node serves the request's path itself."""
     return request.declaration is not None and request.declaration.where is Where.OWN

@@ -7,39 +7,39 @@ from strongroom_cluster.port import OrderedLog
 
 
 class Log(OrderedLog, Protocol):
-    """What the gateway asks beside what every ordered log answers."""
+    """The methods that the gateway needs in addition to `OrderedLog`."""
 
     @property
     def lead(self) -> int:
-        """The term in which this node orders writes, 0 if another one does."""
+        """Return the term in which this node is active, or 0 if it is not active."""
         ...
 
     @property
     def followed(self) -> int:
-        """A term of the lead of another node that signs what it writes for others (`traces.py`); else 0."""
+        """Return the known leader's term if that leader signs its writes for other nodes (`traces.py`), else 0."""
         ...
 
     @property
     def is_stuck(self) -> bool:
-        """Whether this node follows and has no space for what is committed."""
+        """Return whether this node is a follower with no disk space for committed entries."""
         ...
 
     @property
     def is_behind(self) -> bool:
-        """Whether others may see what is not applied here yet, though this node is active."""
+        """Return whether other nodes may see writes that this node has not applied, even though it is active."""
         ...
 
     def confirm(self, term: int) -> asyncio.Future[int | None] | None:
-        """Begin to prove that nobody else was active since `term` began. The future gives None if that fails.
+        """Start verifying that no other node has been active since the start of `term`.
 
-        No future: it is certain.
+        Return None if that is already certain. Otherwise return a future, which resolves to None if verification fails.
         """
         ...
 
     async def next_change(self, seconds: float) -> None:
-        """Wait until another node leads, at most so long."""
+        """Wait up to `seconds` for the leader to change."""
         ...
 
     async def until_applied(self, index: int, seconds: float) -> bool:
-        """Wait for an index, at most so long."""
+        """Wait up to `seconds` for this node to apply `index`, and return whether it has."""
         ...

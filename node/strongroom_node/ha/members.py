@@ -20,7 +20,7 @@ Change = Callable[[Members], Members]
 
 
 class Membership:
-    """The members, and the ways to change them."""
+    """The cluster's membership and the operations that change it."""
 
     def __init__(self, own_id: str, log: RaftLog, roster: Roster) -> None:
         self._own_id: Final = own_id
@@ -30,9 +30,10 @@ class Membership:
         self.is_frozen = False
 
     def configuration(self) -> dict[str, Any]:
-        """The members as `sys/storage/raft/configuration` tells them.
+        """Return the members for `sys/storage/raft/configuration`.
 
-        `format` is what all of them read: while it is that of the last version, a node can be put back to that.
+        `format` is the format that all members read. While it is still the previous version's, a node can be downgraded
+        to that version.
         """
         members, leader = self._log.members, self._log.leader
         servers = [
@@ -48,10 +49,10 @@ class Membership:
         return {"index": self._log.members_index, "servers": servers, "format": members.format}
 
     async def change(self, how: Change) -> None:
-        """Change the members; returns when that is committed.
+        """Change the membership and wait for the change to commit.
 
-        Raises BadRequest for a change that is not allowed, NotActive if this node leads no more, Unavailable if
-        another change stands in the way, CommitUnknown if no majority answered in time.
+        Raises BadRequest for an invalid change, NotActive if this node is no longer leader, Unavailable if another
+        change is in progress, and CommitUnknown if no quorum responded in time.
         """
         async with self._one_at_a_time:
             try:
@@ -68,15 +69,15 @@ class Membership:
                 raise Unavailable(f"the members cannot be changed now: {error}") from error
 
     def require_open(self) -> None:
-        """Raise Unavailable while it is not the time to let nodes in or change what they may be.
+        """Raise Unavailable during a restore, when nodes must not join or change roles.
 
-        A restore takes along what is written down of the nodes when it begins; what came later would be forgotten.
+        A restore carries over the node records as they were when it started, so later changes would be lost.
         """
         if self.is_frozen:
             raise Unavailable("a snapshot is being restored; try again when that is done")
 
     async def remove(self, node_id: str) -> bool:
-        """Remove a node; False if it is no member. The active node hands over before it is removed."""
+        """Remove a node, or return False if it is not a member. The active node transfers leadership first."""
         if node_id not in self._log.members:
             return False
         await self._hand_over_if_own(node_id)
@@ -86,13 +87,13 @@ class Membership:
         return True
 
     async def promote(self, node_id: str) -> None:
-        """Let a node be promoted that was never to be; autopilot gives it its vote when it has caught up."""
+        """Make a permanent non-voter eligible for promotion. Autopilot promotes it once it has caught up."""
         self.require_open()
         self._require_known(node_id)
         await self._roster.set_non_voter(node_id, non_voter=False)
 
     async def demote(self, node_id: str) -> None:
-        """Take a node's vote, for good."""
+        """Make a node a permanent non-voter."""
         self.require_open()
         self._require_known(node_id)
         await self._hand_over_if_own(node_id)
@@ -106,7 +107,7 @@ class Membership:
             raise BadRequest(f'"{node_id[:128]}" is no member of the cluster')
 
     async def _hand_over_if_own(self, node_id: str) -> None:
-        """Raises NotActive once another node leads: that one is to be asked."""
+        """Transfer leadership if `node_id` is this node, then raise NotActive so that the new leader is called."""
         if node_id != self._own_id:
             return
         if len(self._log.members.voters) == 1:

@@ -1,4 +1,4 @@
-"""A node that tells another cluster address than it had: whether that is to be believed."""
+"""Verify a node's report that its cluster address has changed."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -9,15 +9,15 @@ from strongroom_node.ha.gateway import KIND
 from strongroom_node.ha.roster import NodeRecord
 
 ADDRESS: Final = {KIND: "address"}
-"""An empty question for the cluster address that a node tells of itself."""
+"""An empty request for the cluster address that a node advertises."""
 
 ADDRESS_SECONDS_MAX: Final = 2.0
 
 
 async def has_left(peering: Peering, node_id: str, address: str, told: NodeRecord) -> bool:
-    """Whether a node is not at an address any more, or says there what it told: it may answer at both.
+    """Return whether a node is gone from its old address or confirms the new one there, as it may serve both.
 
-    Else whoever has a certificate in its name could have the log, and the next root key, sent elsewhere.
+    Without this check, anyone with a certificate for the node's ID could redirect the log and the next root key.
     """
     try:
         answer = await peering.forward(node_id, address, ADDRESS, b"", ADDRESS_SECONDS_MAX)
@@ -27,7 +27,7 @@ async def has_left(peering: Peering, node_id: str, address: str, told: NodeRecor
 
 
 async def holder_of(peering: Peering, own_id: str, node_id: str, address: str, members: Mapping[str, str]) -> str:
-    """The other member that is at an address, or "". One that was there may have left, as when two change places."""
+    """Return the other member that responds at an address, or "". It may have moved, as when two swap addresses."""
     for other, known in members.items():
         if known == address and other != node_id:
             try:
@@ -40,7 +40,7 @@ async def holder_of(peering: Peering, own_id: str, node_id: str, address: str, m
 
 
 def shared_addresses(own: NodeRecord, others: Mapping[str, NodeRecord]) -> list[tuple[str, str, str]]:
-    """What a node tells of itself and another member does too: the setting, its value and that member."""
+    """Return (setting, address, member) for each of this node's addresses that another member also advertises."""
     return [
         (setting, address, name)
         for name, other in others.items()

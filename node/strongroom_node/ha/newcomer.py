@@ -1,4 +1,4 @@
-"""The state of a node that was invited and is no member yet, as unsealing needs it."""
+"""The state that unsealing needs for a node that has an invitation but is not a member yet."""
 
 import asyncio
 from typing import Final
@@ -15,13 +15,13 @@ from strongroom_storage.seal.shares import SharePlan
 _log = structlog.get_logger("core.ha")
 
 ARRIVAL_SECONDS_MAX: Final = 600.0
-"""For all data to arrive, as a snapshot or as a log."""
+"""Timeout for the cluster's data to arrive, as a snapshot or as log entries."""
 
 _PAUSE_SECONDS: Final = 1.0
 
 
 class Newcomer:
-    """Holds an invitation until the seal is open."""
+    """Holds an invitation until the node is unsealed."""
 
     def __init__(self, asking: Asking, invitation: Invitation, store: RaftStore) -> None:
         self._asking = asking
@@ -31,21 +31,21 @@ class Newcomer:
 
     @property
     def seal_kind(self) -> str:
-        """The cluster's seal."""
+        """Return the cluster's seal type."""
         return self._invitation.seal_kind
 
     @property
     def plan(self) -> SharePlan:
-        """How many shares open it."""
+        """Return the number of key shares and the threshold."""
         return self._invitation.plan
 
     @property
     def wrapped_join_key(self) -> bytes:
-        """What the seal is to open."""
+        """Return the join key that the seal must decrypt."""
         return self._invitation.wrapped_join_key
 
     async def enter(self, join_key: SecretBytes) -> None:
-        """Be let in, and wait until the cluster's data is here. Raises BadRequest or Unavailable."""
+        """Join the cluster and wait for its data to arrive. Raises BadRequest or Unavailable."""
         try:
             grant = await self._asking.grant(self._invitation, join_key)
         except JoinUnanswered as error:
@@ -64,14 +64,14 @@ class Newcomer:
             self._arrival = None
 
     def give_up(self) -> None:
-        """Wait no longer for data: the node stops."""
+        """Stop waiting for the data, because the node is shutting down."""
         if self._arrival is not None:
             self._arrival.reschedule(0)
 
     async def _is_up_to_date(self) -> bool:
-        """Whether all is here that was acknowledged when this node was let in.
+        """Return whether this node has applied every write that was acknowledged when it was admitted.
 
-        The log may begin with old keys, and with a time when a node of this name had been removed: neither counts.
+        Earlier entries must not be acted on: they may hold old keys or the removal of a previous node with this ID.
         """
         try:
             await self._store.log.read_index()

@@ -1,7 +1,7 @@
-"""Checks twice a second whether this node can answer reads, for its health.
+"""The readiness probe behind the health status: check twice a second whether this node can serve reads.
 
-That a node follows or leads says little of it. Its log may lack something that nobody sends, its leader may answer it
-alone, or nobody; whatever it is, a balancer should know before the clients do.
+Being leader or follower is not enough. The log may lack entries that no node resends, or the leader may have lost its
+quorum or stopped responding. Whatever the cause, a load balancer should find out before the clients do.
 """
 
 import asyncio
@@ -14,38 +14,38 @@ from strongroom_cluster.errors import ProposalRefused
 _log = structlog.get_logger("core.ha")
 
 SECONDS_MAX: Final = 1.0
-"""How long reads may wait before the node counts as unable to answer: several times what a failover takes."""
+"""How long a read may wait before the node is reported as failing: several times the duration of a failover."""
 
 PAUSE_SECONDS: Final = 0.5
-"""Between an answer and the next question, which is two small messages. Nobody need send a request for it."""
+"""Interval between probes. A probe costs two small messages and runs without any client request."""
 
 _RETRY_SECONDS: Final = 0.05
 
 
 class Log(Protocol):
-    """What is asked of the replicated log."""
+    """The part of the replicated log that the probe uses."""
 
     @property
     def leader(self) -> str | None:
-        """Whom this node follows."""
+        """Return the ID of the leader that this node knows of."""
         ...
 
     @property
     def lacks_acknowledged(self) -> bool:
-        """Whether entries are gone that this node had acknowledged."""
+        """Return whether this node has lost entries that it had acknowledged."""
         ...
 
     async def read_index(self) -> int:
-        """An applied index that is not older than anything acknowledged before. Raises ProposalRefused."""
+        """Return an applied index that covers every write acknowledged so far. Raises ProposalRefused."""
         ...
 
     async def next_change(self, seconds: float) -> None:
-        """Wait until another node leads, at most so long."""
+        """Wait up to `seconds` for the leader to change."""
         ...
 
 
 class Readiness:
-    """`run` while the node is unsealed; `is_failing` tells what it has found."""
+    """The probe. Call `run` while the node is unsealed, and read the result from `is_failing`."""
 
     def __init__(self, log: Log) -> None:
         self._log = log
@@ -53,16 +53,17 @@ class Readiness:
 
     @property
     def is_failing(self) -> bool:
-        """Whether reads cannot be answered, or the log is not whole yet."""
+        """Return whether reads cannot be served or the log lacks acknowledged entries."""
         return self._is_silent or self._log.lacks_acknowledged
 
     async def run(self) -> None:
-        """Ask again and again, until cancelled."""
+        """Probe repeatedly until cancelled."""
         self._is_silent = False
         while True:
             reading = asyncio.ensure_future(self._read())
             try:
-                # The question ends before this does if both are due, as after the loop was held up: that is no failure.
+                # If both are due, as after a stall of the event loop, the probe completes before this timeout fires. A
+                # stall is therefore not reported as a failure.
                 done, _ = await asyncio.wait([reading], timeout=SECONDS_MAX)
                 if not done:
                     self._is_silent = True
@@ -75,7 +76,7 @@ class Readiness:
             await asyncio.sleep(PAUSE_SECONDS)
 
     async def _read(self) -> None:
-        """Return when a read could be answered."""
+        """Wait until a read index is available."""
         while True:
             try:
                 await self._log.read_index()

@@ -1,25 +1,25 @@
-"""Limits log lines that would repeat every two seconds for as long as something is wrong."""
+"""Rate-limit log lines that would otherwise repeat every two seconds during a fault."""
 
 from collections.abc import Callable
 from typing import Any, Final
 
 AGAIN_SECONDS: Final = 60.0
 KEPT_MAX: Final = 64
-"""Lines that are remembered. Strangers can cause some of them, each with a name of its own."""
+"""Limit on the distinct lines tracked. Unauthenticated clients can cause lines with arbitrary node IDs."""
 
 
 class Repeats:
-    """Tells the same line again after a minute only, with how often it was left `unsaid`.
+    """Logs an identical line at most once a minute, with the number of suppressed repeats as `unsaid`.
 
-    `monotonic` gives seconds of a clock that never goes back.
+    `monotonic` returns monotonic seconds.
     """
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self._monotonic = monotonic
-        self._lines: dict[tuple[object, ...], tuple[float, int]] = {}  # when it was said, and how often not since
+        self._lines: dict[tuple[object, ...], tuple[float, int]] = {}  # time last logged, and repeats suppressed since
 
     def tell(self, say: Callable[..., Any], event: str, **fields: object) -> None:
-        """Log a line with `say`, unless the same was said a moment ago."""
+        """Log a line with `say`, unless an identical one was logged within the last minute."""
         line, moment = (event, *fields.items()), self._monotonic()
         said, unsaid = self._lines.pop(line, (moment - AGAIN_SECONDS, 0))
         if moment - said < AGAIN_SECONDS:

@@ -1,4 +1,4 @@
-"""Restoring a snapshot, on the active node: takes the archive, checks it, and has the whole cluster take its state."""
+"""Snapshot restore on the active node: receive the archive, verify it, and install its state on the whole cluster."""
 
 import asyncio
 import os
@@ -27,10 +27,10 @@ from strongroom_storage.crypto.entropy import random_bytes
 _log = structlog.get_logger("core.snapshot")
 
 UPLOAD_BYTES_MAX: Final = 256 << 30
-"""Of an archive, whatever the disk would hold: a quarter of what LMDB's map is made for."""
+"""Limit on an archive, regardless of free space: a quarter of the LMDB map size."""
 
 _STRIDE_BYTES: Final = 16 << 20
-"""So much arrives between two looks at the disk."""
+"""Bytes received between free space checks."""
 
 _VIEW: Final = "core/raft/"
 _NODES: Final = "nodes/"
@@ -39,51 +39,51 @@ _NODES_MAX: Final = 1024
 
 
 class Target(Protocol):
-    """Puts states into force; each storage of several nodes has its own."""
+    """Installs a restored state. Each HA storage has its own implementation."""
 
     @property
     def folder(self) -> Path:
-        """Where drafts are made."""
+        """Return the directory in which drafts are built."""
         ...
 
     async def restore(self, draft: StageDraft) -> int:
-        """Put a finished draft in the place of everything, on every node; the index at which it counts.
+        """Replace the state on every node with a finished draft, and return the index at which it takes effect.
 
-        Raises ProposalRefused or StageRefused, and then nothing has changed, or ProposalUnknown.
+        Raises ProposalRefused or StageRefused if nothing changed, or ProposalUnknown if the outcome is unknown.
         """
         ...
 
     def end(self, reason: str) -> None:
-        """Give up what can still be given up."""
+        """Abort the restore if that is still possible."""
         ...
 
 
 class RaftTarget:
-    """Stages a state on a majority; then an entry of the log puts it into force."""
+    """Stages a state on a majority, then installs it with a log entry."""
 
     def __init__(self, store: RaftStore) -> None:
         self._store = store
         self.folder = store.stages.folder
 
     async def restore(self, draft: StageDraft) -> int:
-        """See `Target`."""
+        """Stage the draft and restore it through the log; see `Target`."""
         stage = random_bytes(STAGE_ID_BYTES)
         self._store.stages.adopt(draft, stage)
         return await self._store.log.restore(stage)
 
     def end(self, reason: str) -> None:
-        """See `Target`."""
+        """Abort the restore unless it is already in the log."""
         self._store.log.core.restoration.end(reason)
 
 
 class Membership(Protocol):
-    """Who belongs to the cluster, which must not change while what is written down of it is replaced."""
+    """The cluster's membership, which must be frozen while a restore replaces the node records."""
 
     is_frozen: bool
 
 
 class Restorer:
-    """One restore at a time. `active_address` is the API address of the active node, empty if it is not known."""
+    """Runs one restore at a time. `active_address` returns the active node's API address, or "" if it is unknown."""
 
     def __init__(
         self,
@@ -105,15 +105,15 @@ class Restorer:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a snapshot is being taken in or restored."""
+        """Return whether a snapshot is being received or restored."""
         return self._is_busy
 
     async def restore(self, upload: Upload, *, is_forced: bool) -> None:
-        """Put the state of an archive in the place of everything, on all nodes.
+        """Replace the state on all nodes with that of an archive.
 
-        Nothing of the body is taken before it is certain that it could be restored here. Raises RedirectToActive on
-        another node, BadRequest for what is no snapshot of this cluster, RequestTooLarge, or Unavailable: its words say
-        whether nothing has changed, or nobody knows.
+        The body is not read unless this node can restore it now. Raises RedirectToActive on a standby, BadRequest if
+        the archive is not a snapshot of this cluster, RequestTooLarge, or Unavailable, whose message states whether
+        nothing changed or the outcome is unknown.
         """
         self._require_active()
         if self._is_busy:
@@ -122,7 +122,7 @@ class Restorer:
         file = self._target.folder / UPLOAD
         try:
             await self._spool(upload, file)
-            # From here on it goes to its end, whoever is still waiting for that.
+            # From here on the restore runs to completion, even if the request is cancelled.
             self._running = asyncio.ensure_future(self._restore(file, is_forced=is_forced))
             self._running.add_done_callback(self._ended)
         except BaseException:
@@ -132,7 +132,7 @@ class Restorer:
         await asyncio.shield(self._running)
 
     async def stop(self) -> None:
-        """Give up what is under way, unless it is too late for that, and wait for its end."""
+        """Abort a restore in progress if that is still possible, and wait for it to finish."""
         self._is_stopping = True
         self._target.end("the node stops")
         if self._running is not None:
@@ -140,7 +140,7 @@ class Restorer:
         self._is_stopping = False
 
     def close(self) -> None:
-        """End the thread."""
+        """Stop the worker thread."""
         self._worker.close()
 
     def _require_active(self) -> None:
@@ -153,15 +153,15 @@ class Restorer:
         raise Unavailable("no node is active that could restore a snapshot; nothing was done")
 
     def _ended(self, running: asyncio.Future[None]) -> None:
-        """Who asked has heard how it ended, or is gone."""
+        """Mark the task's exception as retrieved: the caller has either received it or been cancelled."""
         self._running = None
         if not running.cancelled():
             running.exception()
 
-    # Taking it in
+    # Receiving
 
     async def _spool(self, upload: Upload, file: Path) -> None:
-        """Write the body to a file. Raises RequestTooLarge, or what breaks the body."""
+        """Write the body to a file. Raises RequestTooLarge, or the error that interrupted the upload."""
         _remove(file)
         limit = min(UPLOAD_BYTES_MAX, _free(file.parent) - SPARE_BYTES)
         if (upload.length or 0) > limit:
@@ -184,7 +184,7 @@ class Restorer:
             os.close(handle)
         _log.info("snapshot received", bytes=size)
 
-    # Restoring it
+    # Restoring
 
     async def _restore(self, file: Path, *, is_forced: bool) -> None:
         draft: StageDraft | None = None
@@ -222,7 +222,7 @@ class Restorer:
             self._is_busy = False
 
     async def _unpack(self, file: Path, draft: StageDraft, *, is_forced: bool) -> Unpacked:
-        """Check the archive and stage it. Raises ArchiveInvalid, StageRefused, or BadRequest for another seal's."""
+        """Verify and stage the archive. Raises ArchiveInvalid, StageRefused, or BadRequest for a different seal."""
         found: dict[bytes, bytes | None] = {}
 
         def judge(get: Get) -> None:
@@ -238,14 +238,14 @@ class Restorer:
         return unpacked
 
     async def _free_index(self) -> int:
-        """An index at which no record was changed: whoever knows one by its index sees that another took its place."""
+        """Commit an empty write to get an index that no record has, so that caches detect the replaced records."""
         try:
             return await self._store.log.propose(encode_write(()))
         except ProposalUnknown as error:
-            raise ProposalRefused(str(error)) from error  # it would have written nothing
+            raise ProposalRefused(str(error)) from error  # the write was empty, so nothing changed
 
     def _present(self, index: int) -> Present:
-        """What stays today's: who belongs to the cluster, and how its nodes trust each other."""
+        """Collect the current state that survives the restore: the node records and the cluster's CAs."""
         barrier = self._store.barrier
         view = barrier.view(_VIEW)
         names = [*_CARRIED, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]

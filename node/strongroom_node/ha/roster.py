@@ -1,7 +1,7 @@
-"""The stored record of each node: its addresses, host and version.
+"""The stored record of each node: its addresses, hostname and version.
 
-A standby tells the active node now and then (an echo); that writes it down if it is news. When it heard last of whom,
-only the active node knows.
+A standby periodically sends its record to the active node (an echo), which stores it if it has changed. Only the active
+node knows the time of each node's last echo.
 """
 
 import platform
@@ -20,9 +20,9 @@ TEXT_CHARACTERS_MAX: Final = 512
 
 
 class NodeRecord(Struct, frozen=True, kw_only=True):
-    """One node: where clients and other nodes reach it, and what runs there. A `non_voter` is never promoted.
+    """A node's API and cluster addresses, hostname and version. A `non_voter` is never promoted.
 
-    `trusts` is the newest authority of the cluster that it trusts, `shows` the one that signed its certificate.
+    `trusts` is the latest cluster CA that the node trusts, and `shows` is the CA that signed its certificate.
     """
 
     api_address: str = ""
@@ -35,7 +35,7 @@ class NodeRecord(Struct, frozen=True, kw_only=True):
 
 
 def is_sound(record: NodeRecord) -> bool:
-    """Whether what a node tells of itself may be written down."""
+    """Return whether a reported record is safe to store: its strings are short and printable."""
     return all(
         len(text) <= TEXT_CHARACTERS_MAX and text.isprintable()
         for text in (
@@ -50,7 +50,7 @@ def is_sound(record: NodeRecord) -> bool:
 
 
 def decode_echo(payload: bytes) -> NodeRecord:
-    """What another node tells of itself. Raises BadRequest."""
+    """Decode and validate the record in another node's echo. Raises BadRequest."""
     try:
         told = msgpack.decode(payload, type=NodeRecord)
     except DecodeError as error:
@@ -61,7 +61,7 @@ def decode_echo(payload: bytes) -> NodeRecord:
 
 
 def shown(record: NodeRecord, heard_at: float | None, *, is_active: bool) -> dict[str, Any]:
-    """A node as `sys/ha-status` tells it. `heard_at` is in Unix seconds, None if that is not known."""
+    """Format a node for `sys/ha-status`. `heard_at` is its last echo in Unix seconds, or None if unknown."""
     return {
         "hostname": record.hostname,
         "api_address": record.api_address,
@@ -75,7 +75,7 @@ def shown(record: NodeRecord, heard_at: float | None, *, is_active: bool) -> dic
 
 
 def shown_leader(record: NodeRecord, active_since: str, *, is_self: bool) -> dict[str, Any]:
-    """The active node as `sys/leader` shows it; `record` is empty if it is not known."""
+    """Format the active node for `sys/leader`. `record` is empty if the active node is unknown."""
     return {
         "ha_enabled": True,
         "is_self": is_self,
@@ -88,14 +88,14 @@ def shown_leader(record: NodeRecord, active_since: str, *, is_self: bool) -> dic
 
 
 def own_record(api_address: str, cluster_address: str, version: str) -> NodeRecord:
-    """What this node tells of itself."""
+    """Build the record that this node reports."""
     return NodeRecord(
         api_address=api_address, cluster_address=cluster_address, hostname=platform.node(), version=version
     )
 
 
 class Roster:
-    """The records of all nodes. `monotonic` gives seconds of a clock that never goes back."""
+    """The records of all nodes. `monotonic` returns monotonic seconds."""
 
     def __init__(self, barrier: Barrier, monotonic: Callable[[], float]) -> None:
         self._view = barrier.view("core/raft/nodes/")
@@ -103,17 +103,17 @@ class Roster:
         self._heard: dict[str, float] = {}
 
     def find(self, node_id: str) -> NodeRecord:
-        """What is known of a node; an empty record if nothing is."""
+        """Return a node's record, or an empty record if there is none."""
         return self._view.get_checked(node_id, _decode) or NodeRecord()
 
     def all(self) -> dict[str, NodeRecord]:
-        """Every record by node id."""
+        """Return all records by node ID."""
         return {name: self.find(name) for name in self._view.list_page("", limit=NODES_MAX)}
 
     async def note(self, node_id: str, told: NodeRecord) -> None:
-        """Write down what a node tells of itself, if it is news. On the active node.
+        """Store the record that a node reports, if it has changed. Call on the active node.
 
-        What an operator decided of the node stays.
+        The stored `non_voter` flag is preserved, because an operator sets it.
         """
         self._heard[node_id] = self._monotonic()
         with self._view.transaction() as tx:
@@ -125,26 +125,26 @@ class Roster:
         await tx.commit()
 
     async def set_non_voter(self, node_id: str, *, non_voter: bool) -> None:
-        """Say that a node is never, or may again be, promoted."""
+        """Set whether a node is a permanent non-voter."""
         with self._view.transaction() as tx:
             known = tx.get_checked(node_id, _decode) or NodeRecord()
             tx.put(node_id, msgpack.encode(replace(known, non_voter=non_voter)))
         await tx.commit()
 
     async def forget(self, node_id: str) -> None:
-        """Drop what is known of a node that has left."""
+        """Delete the record of a removed node."""
         self._heard.pop(node_id, None)
         with self._view.transaction() as tx:
             tx.delete(node_id)
         await tx.commit()
 
     def silence_seconds(self, node_id: str) -> float | None:
-        """How long ago a node told of itself, None if it has not since this node is active."""
+        """Return the time since a node's last echo, or None if it has sent none since this node became active."""
         heard = self._heard.get(node_id)
         return None if heard is None else self._monotonic() - heard
 
     def begin(self) -> None:
-        """This node becomes active: it has heard of nobody yet."""
+        """Clear the echo times when this node becomes active."""
         self._heard.clear()
 
 

@@ -1,8 +1,7 @@
-"""Where automatic snapshots may be written: below allowed folders only, through no link, into no existing file.
+"""Confine automated snapshots to allowed directories, without following symlinks or writing to existing files.
 
-Who may configure automatic snapshots may not thereby write anywhere else on the machine, nor have anything deleted but
-such snapshots. Every step goes by the descriptor of the folder before, so nobody can put a link into a path that was
-looked at already.
+Permission to configure automated snapshots must not allow writing elsewhere on the machine or deleting other files.
+Each path component is opened relative to its parent's descriptor, so a symlink cannot be swapped in after a check.
 """
 
 import os
@@ -22,39 +21,39 @@ _PART_BYTES_MAX: Final = 255
 
 
 class FolderRefused(Exception):
-    """A folder may not be used; the message says why."""
+    """A directory may not be used. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A folder below one that is trusted. `parts` are made if they are absent."""
+    """A directory under a trusted root. Missing `parts` are created."""
 
     root: Path
     parts: tuple[str, ...]
 
     @property
     def path(self) -> Path:
-        """The whole path."""
+        """Return the full path."""
         return self.root.joinpath(*self.parts)
 
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """A finished snapshot of a schedule. Names sort by time."""
+    """A completed snapshot file of a schedule. Names sort chronologically."""
 
     name: str
     size: int
 
 
 class AllowedFolders:
-    """`storage` is the node's own folder, below which `snapshots/` is allowed; `configured` are others."""
+    """The allowed directories: `snapshots/` under the node's `storage` directory, and those in `configured`."""
 
     def __init__(self, storage: Path, configured: tuple[str, ...] = ()) -> None:
         self._storage = storage.absolute()
         self._roots = tuple(Path(os.path.normpath(folder)) for folder in configured if os.path.isabs(folder))  # noqa: PTH117
 
     def place(self, prefix: str) -> Place:
-        """Where a path prefix leads: a relative one below `snapshots/`. Raises FolderRefused."""
+        """Resolve a path prefix. A relative prefix is under `snapshots/`. Raises FolderRefused."""
         given = PurePosixPath(prefix)
         if not prefix or "\x00" in prefix or ".." in given.parts or not prefix.isprintable():
             raise FolderRefused("path_prefix must be a path without .. in it")
@@ -73,10 +72,10 @@ class AllowedFolders:
 
 
 class Folder:
-    """An open folder, and at most one file in it that is being written. Blocking; for one thread at a time."""
+    """An open directory with at most one file being written. Calls block; only one thread may use it at a time."""
 
     def __init__(self, place: Place) -> None:
-        """Open it, and make what is absent of it. Raises FolderRefused."""
+        """Open the directory, creating missing components. Raises FolderRefused."""
         self.path = place.path
         self._file = self._handle = -1
         self._handle = self._opened(place)
@@ -89,57 +88,57 @@ class Folder:
             raise FolderRefused(f"{error.filename} cannot be used: {error.strerror}; links are not followed") from error
 
     def __enter__(self) -> Self:
-        """Use it."""
+        """Return the open directory."""
         return self
 
     def __exit__(self, *_error: object) -> None:
-        """Close it."""
+        """Close the directory."""
         self.close()
 
     def __del__(self) -> None:
-        """Close what nobody got: who asked for it was cancelled meanwhile."""
+        """Close a directory that was never returned because its caller was cancelled."""
         self.close()
 
     def close(self) -> None:
-        """Close the folder and the file. Idempotent."""
+        """Close the directory and the file. Idempotent."""
         for handle in (self._file, self._handle):
             if handle >= 0:
                 os.close(handle)
         self._file = self._handle = -1
 
     def free_bytes(self) -> int:
-        """What the disk has left."""
+        """Return the free disk space."""
         found = os.fstatvfs(self._handle)
         return found.f_bavail * found.f_frsize
 
     def create(self, name: str) -> None:
-        """Begin a file under a name that nobody has yet, for its owner only. Raises OSError."""
+        """Create a new file with mode 0600. Raises OSError, including when the name exists."""
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
         self._file = os.open(name, flags, 0o600, dir_fd=self._handle)
 
     def write(self, data: bytes) -> None:
-        """Write all of it to the file. Raises OSError."""
+        """Write all of `data` to the file. Raises OSError."""
         view = memoryview(data)
         while view:
             view = view[os.write(self._file, view) :]
 
     def finish(self, draft: str, name: str) -> None:
-        """Sync the file and give it its name, durably. Raises OSError."""
+        """Sync the file and durably rename it to `name`. Raises OSError."""
         os.fsync(self._file)
         os.rename(draft, name, src_dir_fd=self._handle, dst_dir_fd=self._handle)
         os.fsync(self._handle)
 
     def delete(self, name: str) -> None:
-        """Delete a file; one that is gone already is no error."""
+        """Delete a file if it exists."""
         try:
             os.unlink(name, dir_fd=self._handle)
         except FileNotFoundError:
             return
 
     def stored(self, pattern: re.Pattern[str]) -> list[Stored]:
-        """This program's own files whose whole name fits, oldest first: regular ones that belong to its user."""
+        """List the regular, singly linked files that match `pattern` and belong to this user, oldest first."""
         found = []
-        for name in sorted(os.listdir(self._handle)):  # noqa: PTH208  -- pathlib knows no descriptors
+        for name in sorted(os.listdir(self._handle)):  # noqa: PTH208  -- pathlib does not support descriptors
             if pattern.fullmatch(name) is None:
                 continue
             try:

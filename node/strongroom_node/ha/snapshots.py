@@ -1,4 +1,4 @@
-"""Snapshots of the cluster, made while they are sent: any node, from one moment of its store, while writes go on."""
+"""Streaming snapshots: any node produces one from a point-in-time view of its store while writes continue."""
 
 import asyncio
 import time
@@ -20,12 +20,12 @@ from strongroom_storage.errors import StoreDamaged
 _log = structlog.get_logger("core.snapshot")
 
 SAVES_MAX: Final = 2
-"""At once, each on a thread of its own. Every one holds a moment of the store, whose pages cannot be used again."""
+"""Limit on concurrent snapshots. Each has its own thread and pins a view of the store, whose pages cannot be reused."""
 
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """What an archive tells of where it comes from: all but its time and its key term."""
+    """An archive's metadata about its source, except for the time and the key term."""
 
     product: str
     cluster_id: str
@@ -34,7 +34,7 @@ class Origin:
 
 
 class Snapshots:
-    """Makes archives of a node's store. `now` gives Unix seconds."""
+    """Creates archives of a node's store. `now` returns Unix seconds."""
 
     def __init__(self, store: ClusterStore, origin: Callable[[], Origin], now: Callable[[], float]) -> None:
         self._store = store
@@ -44,27 +44,27 @@ class Snapshots:
         self._open: set[ArchivePieces] = set()
 
     def pieces(self) -> "ArchivePieces":
-        """An archive that begins when its first piece is asked for. Raises Unavailable if too many are under way."""
+        """Return an archive that starts when its first chunk is read. Raises Unavailable if too many are running."""
         self.require_room()
         return ArchivePieces(self)
 
     def require_room(self) -> None:
-        """Raise Unavailable if too many are under way."""
+        """Raise Unavailable if too many snapshots are in progress."""
         if len(self._open) >= SAVES_MAX:
             raise Unavailable(f"{SAVES_MAX} snapshots are being saved already; try again later")
 
     def stop(self) -> None:
-        """Break off what is under way: the keys go."""
+        """Abort the snapshots in progress, because the node is being sealed."""
         for pieces in list(self._open):
             pieces.close()
 
     def close(self) -> None:
-        """Stop, and end the threads."""
+        """Abort all snapshots and stop the threads."""
         self.stop()
         self._executor.shutdown(wait=True)
 
     def begin(self, pieces: "ArchivePieces") -> "Making":
-        """Hold this moment. Raises Unavailable or BarrierSealed."""
+        """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
         self.require_room()
         barrier, origin, now = self._store.barrier, self._origin(), self._now()
         seal, term = SumsSeal(barrier.keys.root_key()), barrier.keyring.status().term
@@ -84,13 +84,13 @@ class Snapshots:
         return Making(moment, index, archive, archive.pieces(), self._executor)
 
     def ended(self, pieces: "ArchivePieces") -> None:
-        """One archive is made, or broken off."""
+        """Unregister an archive that is complete or aborted."""
         self._open.discard(pieces)
 
 
 @dataclass(slots=True)
 class Making:
-    """An archive under way."""
+    """An archive in progress."""
 
     moment: Moment
     index: int
@@ -102,7 +102,7 @@ class Making:
 
 
 class ArchivePieces:
-    """The pieces of one archive, made on a thread as they are asked for."""
+    """The chunks of one archive, produced on demand on a thread."""
 
     def __init__(self, owner: Snapshots) -> None:
         self._owner = owner
@@ -111,20 +111,20 @@ class ArchivePieces:
 
     @property
     def size(self) -> int:
-        """Bytes so far."""
+        """Return the number of bytes produced so far."""
         return 0 if self._making is None else self._making.size
 
     @property
     def index(self) -> int:
-        """The index that the archive is of, once it has begun."""
+        """Return the log index of the archive, or 0 before it has started."""
         return 0 if self._making is None else self._making.index
 
     def __aiter__(self) -> AsyncIterator[bytes]:
-        """The pieces."""
+        """Return the iterator over the chunks."""
         return self
 
     async def __anext__(self) -> bytes:
-        """The next one. Raises Unavailable if it has to be broken off."""
+        """Return the next chunk. Raises Unavailable if the snapshot was aborted."""
         if self._making is None and not self._is_over:
             self._making = self._owner.begin(self)
         making = self._making
@@ -143,7 +143,7 @@ class ArchivePieces:
         return piece
 
     def close(self) -> None:
-        """Let go of the moment, at its end or before."""
+        """Release the view of the store, aborting the archive if it is incomplete."""
         if not self._is_over and self._making is not None:
             _log.warning("snapshot broken off", index=self._making.index, bytes=self._making.size)
         self._end()

@@ -1,8 +1,9 @@
-"""Sends a new root key to the other members before it is in force, and to members that missed it.
+"""Distribute a new root key to the other members before it takes effect, and later to members that missed it.
 
-It goes over the cluster port, sealed under key terms that the other side has, and is stored nowhere: somebody who had a
-member's keys once finds it in no later copy of the store. And it is only ever sent to the address at which the others
-know a member, never to who calls: a stolen certificate is not enough to ask for it.
+The key is sent over the cluster port, encrypted under key terms that the receiver has, and is never stored. An attacker
+who once had a member's keys therefore cannot find it in a later copy of the store. It is sent only to a member's
+address in the configuration, never back over the caller's connection, so a stolen certificate is not enough to obtain
+it.
 """
 
 import asyncio
@@ -22,37 +23,37 @@ from strongroom_storage.errors import RootKeyInvalid, StorageError
 _log = structlog.get_logger("core.ha")
 
 HEIR: Final = {KIND: "next-root-key"}
-"""Keep what follows the root key. The answer is empty."""
+"""Message kind: retain the enclosed next root key. The response is empty."""
 
 ASKED: Final = {KIND: "root-key"}
-"""Send this member the present root key, as `HEIR`. The answer is empty, and follows."""
+"""Message kind: send the current root key to the requesting member as `HEIR`. The empty response follows that."""
 
 ROOT_KEYS: Final = frozenset({HEIR[KIND], ASKED[KIND]})
-"""The kinds of both."""
+"""Both message kinds."""
 
 PEER_SECONDS_MAX: Final = 2.0
-"""For one member to answer; it does at once, or is away."""
+"""Timeout for one member. It either responds immediately or is unreachable."""
 
 SEARCH_SECONDS_MAX: Final = 30.0
-"""Until a node that nobody hands the root key closes itself, so that its seal or its operators can open it anew."""
+"""A node that cannot obtain the root key within this time seals itself, so auto-unseal or operators can unseal it."""
 
 _PAUSE_SECONDS: Final = 0.25
 
 
 class Succession:
-    """Of one node. `lost` is called with a reason if nobody can hand this node the present root key."""
+    """One node's part in root key distribution. `lost` is called with a reason if it cannot obtain the current key."""
 
     def __init__(self, store: ClusterStore, lost: Callable[[str], None]) -> None:
         self._store = store
         self._barrier = store.barrier
         self._lost = lost
         self._missed = asyncio.Event()
-        self._heard = 0.0  # when a root key was handed over last
+        self._heard = 0.0  # when a root key was last received
 
     async def hand_over(self, root_key: bytes) -> None:
-        """Have the other members keep the next root key. Raises Unavailable unless most voters have it then.
+        """Send the next root key to the other members. Raises Unavailable unless a majority of voters then has it.
 
-        Whoever leads next needs it, and gets it from one of them; if nobody had it, the store would be lost.
+        The next leader needs the key and gets it from one of them. If no node had it, the store would be lost.
         """
         own, members = self._store.settings.node_id, self._store.log.members
         successor = self._barrier.keys.successor(root_key)
@@ -66,21 +67,21 @@ class Succession:
             _log.info("members will ask for the new root key", node_ids=",".join(sorted(missing)))
 
     def miss(self) -> None:
-        """The keyring is under a root key that this node does not have: `run` asks the others for it."""
+        """Signal that the keyring is under a root key that this node lacks, so that `run` requests it from peers."""
         self._missed.set()
 
     def refresh(self) -> None:
-        """Take up keys that were applied."""
+        """Load the keys from newly applied entries."""
         try:
             self._barrier.keys.refresh()
         except RootKeyInvalid:
             self.miss()
 
     def replaced(self) -> None:
-        """Take up the keys of another state: a restored snapshot, or that of a node far ahead.
+        """Load the keys after the state was replaced by a restore or by another node's snapshot.
 
-        The latter may be under a root key that this node has missed. The keys of a snapshot are those of all nodes from
-        then on: if they are others, nobody can hand them over.
+        Another node's snapshot may be under a root key that this node missed. After a restore, all nodes have the
+        snapshot's keys; if those differ, no peer can supply them.
         """
         try:
             self._barrier.replaced()
@@ -93,15 +94,15 @@ class Succession:
             self._lost(str(error))
 
     async def run(self) -> None:
-        """Look for root keys that were missed, until cancelled."""
+        """Fetch missed root keys from peers, until cancelled."""
         while True:
             await self._missed.wait()
             self._missed.clear()
-            if self._barrier.keys.is_behind:  # each entry that was applied meanwhile has told of the same
+            if self._barrier.keys.is_behind:  # every entry applied during a search signals the same miss
                 await self._search()
 
     async def answer(self, request: Forwarded) -> Answer:
-        """What another member is told, whichever node leads. Raises ForwardRefused."""
+        """Handle another member's root key message, whether or not this node is active. Raises ForwardRefused."""
         try:
             if request.header.get(KIND) == HEIR[KIND]:
                 self._barrier.keys.inherit(request.payload)
@@ -113,7 +114,7 @@ class Succession:
         return Answer({}, b"")
 
     async def _search(self) -> None:
-        """Ask one member after the other, the active one first, until the stored keyring opens."""
+        """Request the root key from each member in turn, the active node first, until the keyring decrypts."""
         barrier, log, own = self._barrier, self._store.log, self._store.settings.node_id
         began = time.monotonic()
         while barrier.keys.is_behind:
@@ -122,16 +123,16 @@ class Succession:
                 return
             for node_id in sorted(log.members.addresses, key=lambda each: each != log.leader):
                 if node_id != own and await self._ask(node_id, ASKED, b""):
-                    break  # what was handed over may be for a keyring that is still on the way
+                    break  # the received key may be for a keyring that has not been replicated yet
             await asyncio.sleep(_PAUSE_SECONDS)
         _log.info("root key taken over from another member")
 
     async def _ask(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:
-        """Whether a member did as it was asked."""
+        """Send a message to a member and return whether it was handled successfully."""
         address = self._store.log.members.addresses.get(node_id, "")
         try:
             answer = await self._store.peering.forward(node_id, address, header, payload, PEER_SECONDS_MAX)
         except (ForwardRefused, ForwardUnknown) as error:
             _log.debug("member does not answer", node_id=node_id, reason=str(error))
             return False
-        return "status" not in answer.header  # one of the first release answers as to a client
+        return "status" not in answer.header  # a first-release node responds with an HTTP status, as to a client

@@ -18,7 +18,7 @@ API_PORT: Final = 8200
 
 @dataclass(frozen=True, slots=True)
 class JoinTarget:
-    """One node to ask, or with `discovery` a query that names some. Certificates and key are PEM."""
+    """A node to contact or, with `discovery`, an `auto_join` query for several. Certificates and the key are PEM."""
 
     api_address: str = ""
     tls_server_name: str = ""
@@ -30,7 +30,7 @@ class JoinTarget:
     port: int = API_PORT
 
     def checked(self) -> "JoinTarget":
-        """This target, if it can be asked. Raises BadRequest."""
+        """Validate and return this target. Raises BadRequest."""
         if self.discovery:
             parse_discovery(self.discovery)
             if self.scheme not in {"http", "https"}:
@@ -43,9 +43,9 @@ class JoinTarget:
         return self
 
     def context(self) -> ssl.SSLContext:
-        """How the API of the other node is trusted: by the given authority, else by those of the machine.
+        """Create the TLS context for the target's API, trusting the given CA or else the system's CAs.
 
-        Raises BadRequest for certificates that cannot be used.
+        Raises BadRequest for unusable certificates.
         """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -56,12 +56,12 @@ class JoinTarget:
                 context.load_default_certs()
             if self.client_certificate:
                 load_certificate(context, self.client_certificate, self.client_key.reveal().decode())
-        except (OSError, ValueError) as error:  # ssl.SSLError is an OSError; the text names no secret
+        except (OSError, ValueError) as error:  # ssl.SSLError is an OSError; the message holds no secret
             raise BadRequest(f"the certificates for joining cannot be used: {error}") from error
         return context
 
     async def addresses(self) -> list[str]:
-        """URLs to ask, in order. Raises OSError if a name cannot be resolved."""
+        """Return the URLs to try, in order. Raises OSError if a name cannot be resolved."""
         if not self.discovery:
             return [self.api_address]
         name, port = parse_discovery(self.discovery)
@@ -72,7 +72,7 @@ class JoinTarget:
 
 
 def parse_discovery(text: str) -> tuple[str, int]:
-    """Name and port (0 for the usual one) of `provider=dns name=... [port=...]`. Raises BadRequest."""
+    """Parse `provider=dns name=... [port=...]` into a name and a port (0 for the default). Raises BadRequest."""
     pairs = dict(part.partition("=")[::2] for part in text.split())
     provider, name, port = pairs.pop("provider", ""), pairs.pop("name", ""), read_port(pairs.pop("port", "0"))
     if provider != "dns":

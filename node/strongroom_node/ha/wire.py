@@ -1,6 +1,6 @@
-"""A request and its answer as bytes, for a node that has another one answer. Pure.
+"""The wire encoding of forwarded requests and their responses. No I/O.
 
-The answer comes back as it goes to the client: status, headers and body. Nothing in either can name a type.
+A response is returned as it will be sent to the client: status, headers and body. Neither encoding can name a type.
 """
 
 from collections.abc import Callable
@@ -32,11 +32,14 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class WireInvalid(Exception):
-    """Bytes are not what this module writes, or something is too large to be sent. Names the fault only."""
+    """A message is malformed or too large to forward.
+
+    The error describes the problem and never includes the content.
+    """
 
 
 class _Sent(Call, array_like=True):
-    """A call as nodes send it."""
+    """The wire form of a request."""
 
     data: dict[str, Any] | None = None  # type: ignore[assignment]  # None if the body has the fields
     headers: list[tuple[str, str]] = msgspec.field(default_factory=list)  # type: ignore[assignment]  # names may repeat
@@ -44,14 +47,14 @@ class _Sent(Call, array_like=True):
 
 _decode: Final = msgspec.msgpack.Decoder(_Sent).decode
 _SHORTEST: Final = b"\x9f"
-"""First byte of an array of fifteen: so many fields the first release sends. That of a longer array is greater."""
+"""The msgpack header of a 15-element array, the field count of the first release. Longer arrays have a greater one."""
 
 
 def encode_request(request: Request) -> bytes:
-    """A request as it came in. Raises WireInvalid if it is too large.
+    """Encode a request as it was received. Raises WireInvalid if it is too large.
 
-    CREATE is told as UPDATE: which of the two it is, the node decides that writes. The fields of a write whose body
-    is a JSON object are not sent beside it, but read from it again; so is a body without fields.
+    CREATE is sent as UPDATE, because the node that writes decides between them. If a write's body is a JSON object, its
+    fields are not sent separately, and the receiver decodes the body. The same applies to a body without fields.
     """
     sent = _Sent(*[getattr(request, name) for name in _Sent.__struct_fields__])
     if request.operation is Operation.CREATE:
@@ -69,9 +72,10 @@ def encode_request(request: Request) -> bytes:
 
 
 def decode_request(data: bytes, leave: Callable[[bytes, str], Unread] | None = None) -> Request:
-    """The request that `encode_request` was given, as the pipeline wants it. Raises WireInvalid.
+    """Decode the output of `encode_request` into a request for the pipeline. Raises WireInvalid.
 
-    A body that holds the fields is given to `leave`, for nobody knows yet who has sent it; without that it is read.
+    A body that holds the fields is passed undecoded to `leave`, because its sender is not authenticated yet. Without
+    `leave`, it is decoded here.
     """
     if len(data) > PAYLOAD_BYTES_MAX:
         raise WireInvalid("a forwarded request is too large")
@@ -94,7 +98,7 @@ def decode_request(data: bytes, leave: Callable[[bytes, str], Unread] | None = N
 
 
 def encode_answer(answer: Answer, index: int = 0) -> Reply:
-    """An answer for another node or process. `index` is that of the newest change it made, 0 for none."""
+    """Encode a response for another node or process. `index` is that of the request's last write, or 0 for none."""
     header = {"status": str(answer.status), "type": answer.content_type, **(answer.headers or {})}
     if index:
         header["index"] = str(index)
@@ -102,7 +106,7 @@ def encode_answer(answer: Answer, index: int = 0) -> Reply:
 
 
 def decode_answer(reply: Reply) -> tuple[Answer, int]:
-    """The answer and the index that `encode_answer` was given. Raises WireInvalid."""
+    """Decode the output of `encode_answer` into the response and the index. Raises WireInvalid."""
     headers = dict(reply.header)
     status, content_type, index = headers.pop("status", ""), headers.pop("type", ""), headers.pop("index", "0")
     if not (status.isascii() and status.isdigit() and len(status) == 3 and index.isascii() and index.isdigit()):
@@ -111,20 +115,20 @@ def decode_answer(reply: Reply) -> tuple[Answer, int]:
 
 
 def as_ceremony(data: bytes) -> bytes | None:
-    """What an active node of the first release is told of an encoded request that is a step of a ceremony, else None.
+    """Convert an encoded ceremony step to the first release's format. Return None for any other request.
 
-    To it they are no requests. It takes a method, a path and the fields, and must be told that it is a ceremony. Raises
-    WireInvalid if the fields cannot be read.
+    An active node of that release does not treat ceremony steps as requests. It expects a method, a path and the
+    fields, in a message of the ceremony kind. Raises WireInvalid if the fields cannot be decoded.
     """
     if _decode(data).path not in _CEREMONIES:
-        return None  # before its body is read, which may be large or broken
+        return None  # without decoding the body, which may be large or malformed
     request = decode_request(data)
     method = _METHODS.get(request.operation, request.operation.value.upper())
     return _encode((method, request.path, request.data))
 
 
 def _is_in_body(request: Request) -> bool:
-    """True if the other node finds the fields in the body, or that it has none."""
+    """Return whether the receiver should decode the fields from the body, or the body has none."""
     body = request.body
     if request.operation not in WRITES or not body:
         return False

@@ -1,4 +1,4 @@
-"""One thread for work on files, which always finishes a call that was begun."""
+"""A single thread for file I/O that always finishes a call once it has started."""
 
 import asyncio
 from collections.abc import Callable
@@ -9,16 +9,16 @@ T = TypeVar("T")
 
 
 class Worker:
-    """Runs one thing after another. `close` when nothing is asked of it any more."""
+    """Runs calls one at a time. Call `close` when it is no longer needed."""
 
     def __init__(self, name: str) -> None:
         self._executor = ThreadPoolExecutor(1, thread_name_prefix=name)
 
     async def run(self, work: Callable[..., T], *arguments: object) -> T:
-        """What `work` returns or raises.
+        """Run `work` on the thread and return its result or raise its error.
 
-        Who is cancelled still waits for it: otherwise a file could be closed while the thread writes to it, and the
-        thread would go on with whatever is opened next under the same number.
+        A cancelled caller still waits for the call. Otherwise a file could be closed while the thread writes to it, and
+        the thread would continue on whichever file reuses the descriptor.
         """
         running = asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)
         try:
@@ -30,5 +30,5 @@ class Worker:
             raise
 
     def close(self) -> None:
-        """End the thread."""
+        """Stop the thread."""
         self._executor.shutdown(wait=True)
