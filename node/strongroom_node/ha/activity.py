@@ -33,7 +33,7 @@ class Activity:
         self._is_stale = False
         self._following: asyncio.Task[None] | None = None
         self._first: asyncio.Future[None] | None = None
-        log.watch(self._note)
+        log.watch(self._on_state_change)
 
     async def start(self) -> None:
         """Start tracking leadership. If this node is already active, wait until its duties have started.
@@ -43,7 +43,7 @@ class Activity:
         loop = asyncio.get_running_loop()
         if self._state is Leadership.ACTIVE:
             self._first = loop.create_future()
-        self._following = loop.create_task(self._follow(), name="activity")
+        self._following = loop.create_task(self._track_leadership(), name="activity")
         first = self._first
         if first is not None:
             try:
@@ -66,46 +66,46 @@ class Activity:
         self._is_stale = True
         self._changed.set()
 
-    def _note(self, state: Leadership) -> None:
+    def _on_state_change(self, state: Leadership) -> None:
         if state is not self._state:
             _log.info("node is " + state.value)
         self._state = state
         self._changed.set()
 
-    async def _follow(self) -> None:
+    async def _track_leadership(self) -> None:
         while True:
             self._changed.clear()
             pause: float | None = None
             if self._is_stale:
                 self._is_stale = False
-                await self._leave()
+                await self._stop_duties()
             if self._state is not Leadership.ACTIVE:
-                await self._leave()
-            elif not self.is_on_duty and not await self._take_up():
+                await self._stop_duties()
+            elif not self.is_on_duty and not await self._start_duties():
                 pause = RETRY_SECONDS
             with suppress(TimeoutError):
                 # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a change.
                 async with asyncio.timeout(pause):
                     await self._changed.wait()
 
-    async def _take_up(self) -> bool:
+    async def _start_duties(self) -> bool:
         """Start the duties and return whether that succeeded."""
         try:
             await self._begin()
             self.is_on_duty = True
         except (NotActive, CommitUnknown, LogBusy, LogFailed, BarrierSealed) as error:
-            self._tell(error)
+            self._report_first_attempt(error)
             _log.warning("duties of the active node not begun", reason=str(error))
         except Exception as error:  # noqa: BLE001  -- this node is the leader, so it must retry after any error
-            self._tell(error)
+            self._report_first_attempt(error)
             _log.error("duties of the active node not begun", error=type(error).__name__, reason=str(error)[:200])
         else:
-            self._tell(None)
+            self._report_first_attempt(None)
             return True
         await self._end()
         return False
 
-    def _tell(self, error: Exception | None) -> None:
+    def _report_first_attempt(self, error: Exception | None) -> None:
         """Report the result of the first attempt to the caller waiting in `start`."""
         first = self._first
         if first is None or first.done():
@@ -115,7 +115,7 @@ class Activity:
         else:
             first.set_exception(error)
 
-    async def _leave(self) -> None:
+    async def _stop_duties(self) -> None:
         if self.is_on_duty:
             self.is_on_duty = False
             await self._end()

@@ -76,7 +76,7 @@ class Admission:
         """Return a challenge for a node, with the data that it needs to respond. Raises BadRequest."""
         kind, plan, wrapped = self._seal_facts.join_record()
         try:
-            challenge = self._ready().challenge(node_id, self._monotonic())
+            challenge = self._get_challenger().challenge(node_id, self._monotonic())
         except JoinRefused as error:
             raise BadRequest(str(error)) from error
         return {
@@ -91,20 +91,20 @@ class Admission:
         Raises BadRequest if the node is rejected, and Unavailable or CommitUnknown if the membership cannot change now.
         """
         try:
-            asked, given = _bytes(challenge), _bytes(proof)
-            self._ready().require_answer(asked, given, candidate, self._monotonic())
-            await self._admit(candidate)
+            asked, given = _decode_base64(challenge), _decode_base64(proof)
+            self._get_challenger().require_answer(asked, given, candidate, self._monotonic())
+            await self._add_learner(candidate)
             credentials = self._authority.credentials(candidate.node_id)
             if credentials is None:
                 raise Unavailable("the cluster has no certificate authority yet")
-            grant = self._ready().seal_grant(asked, candidate, credentials, self._log.members)
+            grant = self._get_challenger().seal_grant(asked, candidate, credentials, self._log.members)
         except JoinRefused as error:
             self._repeats.tell(_log.warning, "node not let in", node_id=candidate.node_id[:64], reason=str(error))
             raise BadRequest(str(error)) from error
         _log.info("node let in", node_id=candidate.node_id, address=candidate.address, non_voter=candidate.non_voter)
         return {"grant": base64.b64encode(grant).decode()}
 
-    async def _admit(self, candidate: Candidate) -> None:
+    async def _add_learner(self, candidate: Candidate) -> None:
         """Add the node as a learner. Autopilot promotes it once it has caught up and is stable."""
         members = self._log.members
         require_admissible(members, candidate, self._log.peers())
@@ -115,11 +115,11 @@ class Admission:
         )
         if candidate.node_id in members:
             # The node may return with an empty disk, so its earlier acknowledgments must not count.
-            await self._membership.change(lambda now: _without(now, candidate, self._log.peers()))
+            await self._membership.change(lambda now: _remove_predecessor(now, candidate, self._log.peers()))
             _log.info("member of this name removed, it comes back empty", node_id=candidate.node_id)
-        await self._membership.change(lambda now: _with(now, candidate))
+        await self._membership.change(lambda now: _add_candidate(now, candidate))
 
-    def _ready(self) -> Challenger:
+    def _get_challenger(self) -> Challenger:
         """Return the challenger for the current root key."""
         generation = self._barrier.generation("keys")
         if self._challenger is None or generation != self._generation:
@@ -129,13 +129,13 @@ class Admission:
         return self._challenger
 
 
-def _with(members: Members, candidate: Candidate) -> Members:
+def _add_candidate(members: Members, candidate: Candidate) -> Members:
     """Return the members with the candidate as a learner. Raises JoinRefused if it is no longer admissible."""
     require_admissible(members, candidate)
     return members.with_learner(candidate.node_id, candidate.address)
 
 
-def _without(members: Members, candidate: Candidate, peers: list[PeerStatus]) -> Members:
+def _remove_predecessor(members: Members, candidate: Candidate, peers: list[PeerStatus]) -> Members:
     """Return the members without the old node of the candidate's ID.
 
     Raises JoinRefused if that is no longer allowed.
@@ -144,7 +144,7 @@ def _without(members: Members, candidate: Candidate, peers: list[PeerStatus]) ->
     return members.without(candidate.node_id)
 
 
-def _bytes(text: str) -> bytes:
+def _decode_base64(text: str) -> bytes:
     """Decode a base64 value. Raises BadRequest."""
     try:
         return base64.b64decode(text[:TEXT_CHARACTERS_MAX], validate=True)

@@ -97,7 +97,7 @@ class AuthorityStore:
     @property
     def all(self) -> tuple[StoredAuthority, ...]:
         """Return all trusted CAs, oldest first. Raises BarrierSealed."""
-        return self._view.get_checked(_PATH, _decode) or ()
+        return self._view.get_checked(_PATH, _decode_authorities) or ()
 
     def credentials(self, node_id: str) -> Credentials | None:
         """Issue a node certificate together with the CAs to trust. Return None if the cluster has no CA yet."""
@@ -118,13 +118,13 @@ class AuthorityStore:
 
     def renewed(self) -> dict[str, bytes]:
         """Return the storage record with a new CA added, to be written together with a new root key."""
-        return {_VIEW + _PATH: msgpack.encode(followed(self.all, self._made(), self._now()))}
+        return {_VIEW + _PATH: msgpack.encode(followed(self.all, self._generate_ca(), self._now()))}
 
     async def replace(self) -> None:
         """Start a CA rotation now. Call on the active node."""
-        added = self._made()
+        added = self._generate_ca()
         with self._view.transaction() as tx:
-            known = tx.get_checked(_PATH, _decode) or ()
+            known = tx.get_checked(_PATH, _decode_authorities) or ()
             tx.put(_PATH, msgpack.encode(followed(known, added, self._now())))
         await tx.commit()
         _log.info("cluster authority made", trusted=len(self.all))
@@ -140,17 +140,17 @@ class AuthorityStore:
         if len(authorities) < 2 or reviewed(authorities, members, self._now()) == authorities:
             return
         with self._view.transaction() as tx:
-            known = tx.get_checked(_PATH, _decode) or ()
+            known = tx.get_checked(_PATH, _decode_authorities) or ()
             after = reviewed(known, members, self._now()) if known else known
             tx.put(_PATH, msgpack.encode(after))
         await tx.commit()
         if len(after) < len(known):
             _log.info("old cluster authority ended, it is trusted no more", trusted=len(after))
 
-    def _made(self) -> StoredAuthority:
+    def _generate_ca(self) -> StoredAuthority:
         made = make_authority(self._now())
         return StoredAuthority(made.certificate, made.key.reveal(), self._now())
 
 
-def _decode(packed: bytes) -> tuple[StoredAuthority, ...]:
+def _decode_authorities(packed: bytes) -> tuple[StoredAuthority, ...]:
     return msgpack.decode(packed, type=tuple[StoredAuthority, ...])

@@ -187,7 +187,9 @@ class AutoSnapshots:
         while True:
             self._changed.clear()
             now = self._now()
-            due = sorted((next_start(schedule, self.outcome(name), now), name) for name, schedule in self._all())
+            due = sorted(
+                (next_start(schedule, self.outcome(name), now), name) for name, schedule in self._iter_schedules()
+            )
             if due and due[0][0] <= now:
                 await self.take(due[0][1])
                 continue
@@ -200,7 +202,7 @@ class AutoSnapshots:
         """Stop the worker thread."""
         self._worker.close()
 
-    def _all(self) -> Iterator[tuple[str, Schedule]]:
+    def _iter_schedules(self) -> Iterator[tuple[str, Schedule]]:
         for name in self.names():
             schedule = self.schedule(name)
             if schedule is not None:
@@ -219,16 +221,18 @@ class AutoSnapshots:
             _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=before.errors + 1)
             self._observer().snapshot_failed(name)
             failed = replace(before, errors=before.errors + 1, tried=started, error=reason[:_ERROR_CHARACTERS_MAX])
-            await self._note(name, failed)
+            await self._record_outcome(name, failed)
             return
         finally:
             self._attempts.pop(name, None)
         _log.info("automatic snapshot saved", schedule=name, path=str(path), bytes=size)
         self._observer().snapshot_saved(name, time.monotonic() - clock, size)
         await self._rotate(name, schedule)
-        await self._note(name, Outcome(tried=started, started=started, ended=self._now(), url=f"file://{path}"))
+        await self._record_outcome(
+            name, Outcome(tried=started, started=started, ended=self._now(), url=f"file://{path}")
+        )
 
-    async def _note(self, name: str, outcome: Outcome) -> None:
+    async def _record_outcome(self, name: str, outcome: Outcome) -> None:
         with self._outcomes.transaction() as tx:
             if tx.at(self._schedules).get(name) is None:
                 return
@@ -244,10 +248,11 @@ class AutoSnapshots:
     async def _save(self, name: str, schedule: Schedule, started: float) -> tuple[Path, int]:
         """Write one snapshot file atomically and return its path and size."""
         with await self._worker.run(Folder, self._folders.place(schedule.path_prefix)) as folder:
-            for left in await self._worker.run(folder.stored, _pattern(name, schedule, SUFFIX + INCOMPLETE)):
+            for left in await self._worker.run(folder.stored, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)):
                 await self._worker.run(folder.delete, left.name)  # left by an interrupted save
             before = sum(
-                stored.size for stored in await self._worker.run(folder.stored, _pattern(name, schedule, SUFFIX))
+                stored.size
+                for stored in await self._worker.run(folder.stored, _build_name_pattern(name, schedule, SUFFIX))
             )
             pieces = self._snapshots.pieces()
             try:
@@ -285,7 +290,9 @@ class AutoSnapshots:
         clock = time.monotonic()
         try:
             with await self._worker.run(Folder, self._folders.place(schedule.path_prefix)) as folder:
-                stored: list[Stored] = await self._worker.run(folder.stored, _pattern(name, schedule, SUFFIX))
+                stored: list[Stored] = await self._worker.run(
+                    folder.stored, _build_name_pattern(name, schedule, SUFFIX)
+                )
                 kept = stored[-schedule.retain :]
                 for old in stored[: -schedule.retain]:
                     await self._worker.run(folder.delete, old.name)
@@ -298,7 +305,7 @@ class AutoSnapshots:
             self._observer().snapshots_rotated(name, time.monotonic() - clock)
 
 
-def _pattern(name: str, schedule: Schedule, ending: str) -> re.Pattern[str]:
+def _build_name_pattern(name: str, schedule: Schedule, ending: str) -> re.Pattern[str]:
     """Return a pattern that matches this schedule's file names and no other schedule's."""
     return re.compile(re.escape(f"{schedule.file_prefix}-{name}") + _STAMP + re.escape(ending))
 

@@ -55,12 +55,12 @@ class Autopilot:
 
     def config(self) -> AutopilotConfig:
         """Return the autopilot configuration."""
-        return self._view.get_checked(_PATH, _decode) or AutopilotConfig()
+        return self._view.get_checked(_PATH, _decode_config) or AutopilotConfig()
 
     async def configure(self, changes: dict[str, Any]) -> None:
         """Update the given settings. Raises BadRequest if the resulting configuration is invalid."""
         with self._view.transaction() as tx:
-            known = tx.get_checked(_PATH, _decode) or AutopilotConfig()
+            known = tx.get_checked(_PATH, _decode_config) or AutopilotConfig()
             fields = {name: getattr(known, name) for name in AutopilotConfig.__slots__}
             config = AutopilotConfig(**{**fields, **changes})
             if fault := config.fault():
@@ -72,7 +72,7 @@ class Autopilot:
         """Check and reconcile the members until cancelled. Health data from an earlier term is discarded."""
         self._health = {}
         while True:
-            await self._act()
+            await self._reconcile_members()
             await asyncio.sleep(self._update_seconds)
 
     def state(self) -> dict[str, Any]:
@@ -106,7 +106,7 @@ class Autopilot:
         self._health = assess(peers, self._health, self.config(), self._log.last_index, self._monotonic())
         return peers
 
-    async def _act(self) -> None:
+    async def _reconcile_members(self) -> None:
         try:
             peers = self._look()
             decision = decide(peers, self._health, self.config(), self._monotonic())
@@ -142,5 +142,5 @@ class Autopilot:
         }
 
 
-def _decode(packed: bytes) -> AutopilotConfig:
+def _decode_config(packed: bytes) -> AutopilotConfig:
     return msgpack.decode(packed, type=AutopilotConfig)

@@ -131,7 +131,7 @@ class Cluster:
         self._own = own_record(facts.api_address, facts.cluster_address, facts.version)
         self._judging: asyncio.TimerHandle | None = None
         store.log.after_apply(self._after_apply)
-        store.on_replaced.append(self._replaced)
+        store.on_replaced.append(self._on_state_replaced)
 
     # --- lifecycle
 
@@ -143,7 +143,7 @@ class Cluster:
         if not log.members.addresses:
             self.store.bootstrap()
         await self.store.enter(None)
-        await self._until_alone_active()
+        await self._wait_if_sole_voter()
 
     async def enter(self) -> None:
         """Start participating in the cluster after unsealing. Raises BadRequest if this node was removed."""
@@ -156,9 +156,9 @@ class Cluster:
             await self.store.enter(None)
         except OSError as error:
             raise Unavailable(f"the cluster address cannot be bound: {error.strerror}") from error
-        await self._until_alone_active()
+        await self._wait_if_sole_voter()
 
-    async def _until_alone_active(self) -> None:
+    async def _wait_if_sole_voter(self) -> None:
         """Wait for a sole voter to become active, so that it is active by the time unsealing completes."""
         if set(self.log.members.voters) != {self.facts.node_id}:
             return
@@ -197,9 +197,9 @@ class Cluster:
             _log.warning("address is that of another member too", setting=setting, address=address, other=other)
         async with asyncio.TaskGroup() as group:
             group.create_task(self.succession.run())
-            group.create_task(self._keep_in_touch())
+            group.create_task(self._run_echo_loop())
 
-    async def _keep_in_touch(self) -> None:
+    async def _run_echo_loop(self) -> None:
         while True:
             try:
                 self._renew()
@@ -252,9 +252,9 @@ class Cluster:
         """Check whether the applied entries changed the keys or removed this node."""
         self.succession.refresh()
         if self.log.core.configuration.is_removed and self._judging is None:
-            self._judging = asyncio.get_running_loop().call_later(REMOVED_SECONDS, self._judge)
+            self._judging = asyncio.get_running_loop().call_later(REMOVED_SECONDS, self._confirm_removal)
 
-    def _judge(self) -> None:
+    def _confirm_removal(self) -> None:
         """Seal this node if it is still missing from the configuration and no longer hears from a leader.
 
         A node that is catching up passes through configurations from before it joined, but its leader stays in contact.
@@ -263,11 +263,11 @@ class Cluster:
         if not self.log.core.configuration.is_removed:
             return
         if self.log.core.elections.is_following:
-            self._judging = asyncio.get_running_loop().call_later(REMOVED_SECONDS, self._judge)
+            self._judging = asyncio.get_running_loop().call_later(REMOVED_SECONDS, self._confirm_removal)
         else:
-            self._give_up("this node was removed from its cluster")
+            self._seal_node("this node was removed from its cluster")
 
-    def _replaced(self) -> None:
+    def _on_state_replaced(self) -> None:
         """Handle the replacement of this node's state by a restore or by a leader's snapshot."""
         self._certificate.forget()
         self.admission.close()
@@ -281,7 +281,7 @@ class Cluster:
         _log.warning("node is locked out, the store has other keys", reason=reason)
         self._events.locked_out()
 
-    def _give_up(self, reason: str) -> None:
+    def _seal_node(self, reason: str) -> None:
         if not self._is_lost:
             self._is_lost = True
             _log.error("node seals itself", reason=reason)

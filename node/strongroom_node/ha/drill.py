@@ -114,7 +114,7 @@ class Drills:
 
     def read_latest(self) -> DrillRecord | None:
         """Read the record of the latest drill, if there was one."""
-        return self._view.get_checked(_KEY, _decode)
+        return self._view.get_checked(_KEY, _decode_record)
 
     def find_mount(self, record: DrillRecord) -> Mount | None:
         """Find the temporary mount of a drill. An operator's own mount at that path is never returned."""
@@ -152,7 +152,7 @@ class Drills:
     async def finish(self) -> None:
         """Remove the temporary mount now, and cancel a fault that has not started."""
         async with self._lock:
-            await self._close("the operator cancelled it")
+            await self._end_drill("the operator cancelled it")
 
     async def expire(self) -> None:
         """Clean up after drills whose caller never finished them. Runs until cancelled."""
@@ -162,7 +162,7 @@ class Drills:
                 record = self.read_latest()
                 is_pending = record is not None and not record.is_expired(self._now())
                 if not is_pending:
-                    await self._close("the drilled node never reported the outcome")
+                    await self._end_drill("the drilled node never reported the outcome")
             if is_pending:
                 await asyncio.sleep(EXPIRY_POLL_SECONDS)
             else:
@@ -188,7 +188,7 @@ class Drills:
         available = {node_id: address for node_id, address in standbys.addresses.items() if node_id not in unavailable}
         return check_tolerance(standbys, available), available
 
-    async def _close(self, abort_reason: str) -> None:
+    async def _end_drill(self, abort_reason: str) -> None:
         record = self.read_latest()
         if record is not None and record.state == "running":
             await self._store_outcome(record.id, abort_reason)
@@ -201,7 +201,7 @@ class Drills:
 
     async def _store_outcome(self, drill_id: str, abort_reason: str) -> None:
         with self._view.transaction() as tx:
-            record = tx.get_checked(_KEY, _decode)
+            record = tx.get_checked(_KEY, _decode_record)
             if record is None or record.id != drill_id or record.state != "running":
                 return
             state = "aborted" if abort_reason else "completed"
@@ -218,7 +218,9 @@ class Drills:
     async def _run(self, record: DrillRecord, standbys: Mapping[str, str]) -> None:
         await asyncio.sleep(WARMUP_SECONDS)
         abort_reason = (
-            await self._check_standbys(standbys) or self._recheck(record) or await self._inject_fault(record, standbys)
+            await self._check_standbys(standbys)
+            or self._recheck_guards(record)
+            or await self._inject_fault(record, standbys)
         )
         if abort_reason:
             _log.warning("drill aborted", kind=record.kind, reason=abort_reason)
@@ -226,7 +228,7 @@ class Drills:
             _log.info("drill completed", kind=record.kind)
         await self._report_outcome(record, abort_reason)
 
-    def _recheck(self, record: DrillRecord) -> str:
+    def _recheck_guards(self, record: DrillRecord) -> str:
         """Return what has happened during the warm-up that forbids the fault, or an empty string."""
         if not self._cluster.store.log.is_active or self._cluster.store.barrier.is_sealed:
             return f"node {self.node_id} lost leadership before the fault"
@@ -284,5 +286,5 @@ class Drills:
             await asyncio.sleep(RETRY_INTERVAL_SECONDS)
 
 
-def _decode(packed: bytes) -> DrillRecord:
+def _decode_record(packed: bytes) -> DrillRecord:
     return msgpack.decode(packed, type=DrillRecord)

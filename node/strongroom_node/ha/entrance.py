@@ -70,24 +70,24 @@ class Asking:
                 continue
             for address in addresses:
                 try:
-                    return _invited(target, address, await self._challenged(target, address))
+                    return _parse_invitation(target, address, await self._request_challenge(target, address))
                 except (JoinUnanswered, RequestError) as error:
-                    reasons.append(f"{address}: {_words(error)}")
+                    reasons.append(f"{address}: {_format_error(error)}")
         raise JoinUnanswered("; ".join(reasons) or "there is nobody to ask")
 
     async def grant(self, invitation: Invitation, join_key: SecretBytes) -> Grant:
         """Prove possession of the join key and return the grant. Raises JoinUnanswered."""
         try:
-            return await self._granted(invitation, join_key)
+            return await self._request_grant(invitation, join_key)
         except JoinUnanswered as error:
             told = {"address": invitation.address, "reason": str(error)}
             self._repeats.tell(_log.info, "invitation not kept, others are asked", **told)
-            return await self._granted(await self.invitation(), join_key)
+            return await self._request_grant(await self.invitation(), join_key)
 
-    async def _granted(self, invitation: Invitation, join_key: SecretBytes) -> Grant:
+    async def _request_grant(self, invitation: Invitation, join_key: SecretBytes) -> Grant:
         candidate = self.candidate
-        told = await self._challenged(invitation.target, invitation.address)
-        challenge = _decoded(told, "challenge")
+        told = await self._request_challenge(invitation.target, invitation.address)
+        challenge = _decode_field(told, "challenge")
         try:
             proof = answer(join_key, challenge, candidate)
             body = {
@@ -99,11 +99,11 @@ class Asking:
                 "answer": base64.b64encode(proof).decode(),
             }
             granted = await self._post(invitation.target, invitation.address, _ANSWER, body)
-            return open_grant(join_key, _decoded(granted, "grant"), challenge, candidate)
+            return open_grant(join_key, _decode_field(granted, "grant"), challenge, candidate)
         except JoinFailed as error:
             raise JoinUnanswered(str(error)) from error
 
-    async def _challenged(self, target: JoinTarget, address: str) -> dict[str, Any]:
+    async def _request_challenge(self, target: JoinTarget, address: str) -> dict[str, Any]:
         return await self._post(target, address, _CHALLENGE, {"server_id": self.candidate.node_id})
 
     async def _post(self, target: JoinTarget, address: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
@@ -127,16 +127,16 @@ class Asking:
                     max_redirects=2,
                 ) as reply,
             ):
-                content = await _read(reply)
+                content = await _read_body(reply)
                 status = reply.status
         except TimeoutError as error:
             raise JoinUnanswered("no answer in time") from error
         except (aiohttp.ClientError, OSError) as error:
-            raise JoinUnanswered(_reason(error)) from error
-        return _data(status, content)
+            raise JoinUnanswered(_describe_connection_error(error)) from error
+        return _parse_response(status, content)
 
 
-def _reason(error: Exception) -> str:
+def _describe_connection_error(error: Exception) -> str:
     """Describe a connection error with a stable message. aiohttp's own messages contain memory addresses."""
     cause = getattr(error, "certificate_error", None) or getattr(error, "os_error", None)
     if isinstance(cause, OSError) and not isinstance(cause, ssl.SSLError) and cause.errno and cause.errno > 0:
@@ -144,7 +144,7 @@ def _reason(error: Exception) -> str:
     return str(cause or error) or type(error).__name__
 
 
-async def _read(reply: "aiohttp.ClientResponse") -> bytes:
+async def _read_body(reply: "aiohttp.ClientResponse") -> bytes:
     parts = bytearray()
     async for part in reply.content.iter_chunked(1 << 16):
         parts += part
@@ -153,7 +153,7 @@ async def _read(reply: "aiohttp.ClientResponse") -> bytes:
     return bytes(parts)
 
 
-def _data(status: int, content: bytes) -> dict[str, Any]:
+def _parse_response(status: int, content: bytes) -> dict[str, Any]:
     try:
         told = msgspec.json.decode(content)
     except msgspec.DecodeError as error:
@@ -166,7 +166,7 @@ def _data(status: int, content: bytes) -> dict[str, Any]:
     return data
 
 
-def _invited(target: JoinTarget, address: str, told: dict[str, Any]) -> Invitation:
+def _parse_invitation(target: JoinTarget, address: str, told: dict[str, Any]) -> Invitation:
     seal = told.get("seal_config")
     kind, shares, threshold = (
         (seal.get("type"), seal.get("secret_shares"), seal.get("secret_threshold"))
@@ -180,10 +180,10 @@ def _invited(target: JoinTarget, address: str, told: dict[str, Any]) -> Invitati
         and 0 <= threshold <= shares <= _SHARES_MAX
     ):
         raise JoinUnanswered("the answer does not tell the seal")
-    return Invitation(target, address, kind, SharePlan(shares, threshold), _decoded(told, "join_key"))
+    return Invitation(target, address, kind, SharePlan(shares, threshold), _decode_field(told, "join_key"))
 
 
-def _decoded(told: dict[str, Any], name: str) -> bytes:
+def _decode_field(told: dict[str, Any], name: str) -> bytes:
     text = told.get(name)
     try:
         if isinstance(text, str):
@@ -193,5 +193,5 @@ def _decoded(told: dict[str, Any], name: str) -> bytes:
     raise JoinUnanswered(f"the answer has no {name}")
 
 
-def _words(error: Exception) -> str:
+def _format_error(error: Exception) -> str:
     return "; ".join(error.messages) if isinstance(error, RequestError) else str(error)

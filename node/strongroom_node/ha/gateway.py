@@ -104,21 +104,21 @@ class Gateway:
                 try:
                     return await self._here(request, wanted, lead, deadline)
                 except NotActive:
-                    if _is_own(request):
+                    if _is_node_local(request):
                         raise
                     goes = not lead or self._wants_active(request, wanted)
             elif not self.may_forward(request):
-                raise self._redirect()
+                raise self._build_redirect()
             else:
                 try:
-                    return await self._there(request)
+                    return await self._forward_request(request)
                 except _NothingWritten:
                     lead = self._log.lead
                     continue
                 except ForwardRefused:
                     pass  # the request had no effect, so it can be retried on the next active node
             if time.monotonic() >= deadline:
-                raise self._redirect()
+                raise self._build_redirect()
             await self._log.next_change(_PAUSE_SECONDS)
             lead = self._log.lead
 
@@ -139,7 +139,7 @@ class Gateway:
         deadline = time.monotonic() + LEADER_SECONDS_MAX
         while True:
             try:
-                return (await self._sent(header, payload))[0]
+                return (await self._forward_or_raise_unknown(header, payload))[0]
             except ForwardRefused as error:
                 if time.monotonic() >= deadline:
                     raise Unavailable("no active Vault instance found") from error
@@ -147,7 +147,7 @@ class Gateway:
 
     async def fresh(self) -> int:
         """Return a locally applied index that covers every write acknowledged so far. Raises Unavailable."""
-        return await self._fresh(time.monotonic() + LEADER_SECONDS_MAX)
+        return await self._obtain_read_index(time.monotonic() + LEADER_SECONDS_MAX)
 
     def may_forward(self, request: Request) -> bool:
         """Return whether the client allows request forwarding."""
@@ -165,13 +165,13 @@ class Gateway:
         proof: asyncio.Future[int | None] | None = None
         is_read = request.operation in READS
         if not lead or (is_read and self._log.is_behind):
-            await self._fresh(deadline)
+            await self._obtain_read_index(deadline)
             lead = 0  # no confirmation is needed
         elif is_read and (proof := self._log.confirm(lead)) is None:
             lead = 0
         if wanted.index > self._log.applied_index:
-            await self._reach(wanted.index)
-        changes = self._changes(request)
+            await self._wait_for_index(wanted.index)
+        changes = self._track_changes(request)
         before = CURRENT.set(changes)
         try:
             response = await self._run(request)
@@ -182,33 +182,33 @@ class Gateway:
         except LogBusy:
             raise  # reveals nothing about the state, and a full disk may prevent confirming leadership
         except (RequestError, StorageError):
-            await self._confirm(request, changes, lead, proof, deadline)
+            await self._confirm_response(request, changes, lead, proof, deadline)
             raise
         finally:
             CURRENT.reset(before)
         if lead or changes.basis is not None:
-            await self._confirm(request, changes, lead, proof, deadline)
+            await self._confirm_response(request, changes, lead, proof, deadline)
         if self._log.era != changes.era and not _is_own_proof(request, changes):
             # The request was authorized against one state and its response was read from another.
             raise Unavailable("a snapshot was restored while this was being answered; ask again")
         request.index = changes.index
         return response
 
-    def _changes(self, request: Request) -> Changes:
+    def _track_changes(self, request: Request) -> Changes:
         """Create the tracker for a request's writes, which are signed if the forwarding node will look for them."""
         lead, era = request.lead, self._log.era
         return Changes(era, request=request.id, is_over=lambda: self._log.lead != lead) if lead else Changes(era)
 
-    async def _confirm(
+    async def _confirm_response(
         self, request: Request, changes: Changes, lead: int, proof: asyncio.Future[int | None] | None, deadline: float
     ) -> None:
         """Wait until the writes that the request has read are committed and leadership is confirmed."""
         if changes.basis is not None:
             await changes.stand()
         if lead and not _is_own_proof(request, changes):
-            await self._prove(request, lead, proof, deadline)
+            await self._confirm_leadership(request, lead, proof, deadline)
 
-    async def _prove(
+    async def _confirm_leadership(
         self, request: Request, lead: int, proof: asyncio.Future[int | None] | None, deadline: float
     ) -> None:
         """Wait for confirmation that this node was active throughout. `proof` may be a check already in progress.
@@ -219,7 +219,7 @@ class Gateway:
         proof = proof or self._log.confirm(lead)
         while proof is not None and await proof is None:
             if self._log.lead != lead:
-                if _only_looks(request):
+                if _is_read_only(request):
                     raise NotActive("another node has become active")
                 raise Unavailable("another node became active while this was being answered; ask again")
             if time.monotonic() >= deadline:
@@ -227,11 +227,11 @@ class Gateway:
             await self._log.next_change(_PAUSE_SECONDS)
             proof = self._log.confirm(lead)
 
-    async def _reach(self, index: int) -> None:
+    async def _wait_for_index(self, index: int) -> None:
         if not await self._log.until_applied(index, INDEX_SECONDS_MAX):
             raise PreconditionFailed("this node has not reached the index that was asked for")
 
-    async def _fresh(self, deadline: float) -> int:
+    async def _obtain_read_index(self, deadline: float) -> int:
         while True:
             try:
                 return await self._log.read_index()
@@ -256,7 +256,7 @@ class Gateway:
             return wanted.forwards and wanted.index > self._log.applied_index
         return self._where(request) in _GOES
 
-    async def _there(self, request: Request) -> Response | None:
+    async def _forward_request(self, request: Request) -> Response | None:
         """Forward a request. Raises ForwardRefused if it had no effect, or CommitUnknown if the outcome is unknown."""
         if request.unread is not None:
             request.data = await request.unread.pass_on()
@@ -267,18 +267,18 @@ class Gateway:
         request.is_forwarded = True
         lead = self._log.followed
         if not (lead and self._answers_again(request)):
-            answer, request.index = await self._sent(REQUEST, payload)
+            answer, request.index = await self._forward_or_raise_unknown(REQUEST, payload)
             return Response(raw=answer)
         self._traces.follow(request.id, lead)
         try:
             answer, request.index = await self._asked({**REQUEST, LEAD: str(lead)}, payload)
             return Response(raw=answer)
         except ForwardUnknown as error:
-            return await self._answer_again(request, error)
+            return await self._rebuild_lost_response(request, error)
         finally:
             self._traces.forget(request.id)
 
-    async def _answer_again(self, request: Request, lost: ForwardUnknown) -> Response | None:
+    async def _rebuild_lost_response(self, request: Request, lost: ForwardUnknown) -> Response | None:
         """Rebuild a lost response from the request's writes in the log, once a new leader is elected.
 
         Raises _NothingWritten if there are none, and CommitUnknown if the outcome is unknown or the response cannot be
@@ -295,20 +295,20 @@ class Gateway:
             request.written = found[-1].keys
             response = await self._here(request, Wanted(), 0, time.monotonic() + LEADER_SECONDS_MAX)
         except (RequestError, StorageError) as error:  # a rejection would be false: the write has or may have committed
-            raise self._unknown() from error
+            raise self._record_unknown_outcome() from error
         request.index = found[-1].entry
         return response
 
-    def _unknown(self) -> CommitUnknown:
+    def _record_unknown_outcome(self) -> CommitUnknown:
         self.unknown += 1
         return CommitUnknown("the active node did not say how the request ended")
 
-    async def _sent(self, header: Mapping[str, str], payload: bytes) -> tuple[Answer, int]:
+    async def _forward_or_raise_unknown(self, header: Mapping[str, str], payload: bytes) -> tuple[Answer, int]:
         """Return the active node's response and the index of its last write. Raises CommitUnknown."""
         try:
             return await self._asked(header, payload)
         except ForwardUnknown as error:
-            raise self._unknown() from error
+            raise self._record_unknown_outcome() from error
 
     async def _asked(self, header: Mapping[str, str], payload: bytes) -> tuple[Answer, int]:
         reply = await self._forward(header, payload, FORWARD_SECONDS_MAX)
@@ -318,7 +318,7 @@ class Gateway:
         except WireInvalid as error:
             raise Unavailable("the active node's answer cannot be read") from error
 
-    def _redirect(self) -> RequestError:
+    def _build_redirect(self) -> RequestError:
         """Return the error that redirects a client to the active node, or Unavailable if there is none to name."""
         address = "" if self._log.lead else self._active_address()
         return RedirectToActive(address) if address else Unavailable("no active Vault instance found")
@@ -326,14 +326,14 @@ class Gateway:
 
 def _is_own_proof(request: Request, changes: Changes) -> bool:
     """Return whether a response needs no leadership check: the request wrote, or concerns only this node."""
-    return not changes.is_nothing or _is_own(request)
+    return not changes.is_nothing or _is_node_local(request)
 
 
-def _only_looks(request: Request) -> bool:
+def _is_read_only(request: Request) -> bool:
     """Return whether any node could have handled the request, so that it is safe to retry on another."""
     return request.operation in READS or (request.declaration is not None and request.declaration.where is Where.ANY)
 
 
-def _is_own(request: Request) -> bool:
+def _is_node_local(request: Request) -> bool:
     """Return whether every node serves the request's path itself."""
     return request.declaration is not None and request.declaration.where is Where.OWN

@@ -89,20 +89,20 @@ class Membership:
     async def promote(self, node_id: str) -> None:
         """Make a permanent non-voter eligible for promotion. Autopilot promotes it once it has caught up."""
         self.require_open()
-        self._require_known(node_id)
+        self._require_member(node_id)
         await self._roster.set_non_voter(node_id, non_voter=False)
 
     async def demote(self, node_id: str) -> None:
         """Make a node a permanent non-voter."""
         self.require_open()
-        self._require_known(node_id)
+        self._require_member(node_id)
         await self._hand_over_if_own(node_id)
         await self._roster.set_non_voter(node_id, non_voter=True)
         if node_id in self._log.members.voters:
             await self.change(lambda members: members.demoted(node_id))
             _log.info("node demoted", node_id=node_id)
 
-    def _require_known(self, node_id: str) -> None:
+    def _require_member(self, node_id: str) -> None:
         if node_id not in self._log.members:
             raise BadRequest(f'"{node_id[:128]}" is no member of the cluster')
 

@@ -121,12 +121,12 @@ class Restorer:
         self._is_busy = True
         file = self._target.folder / UPLOAD
         try:
-            await self._spool(upload, file)
+            await self._spool_upload(upload, file)
             # From here on the restore runs to completion, even if the request is cancelled.
             self._running = asyncio.ensure_future(self._restore(file, is_forced=is_forced))
-            self._running.add_done_callback(self._ended)
+            self._running.add_done_callback(self._on_restore_done)
         except BaseException:
-            await self._worker.run(_remove, file)
+            await self._worker.run(_remove_file, file)
             self._is_busy = False
             raise
         await asyncio.shield(self._running)
@@ -152,7 +152,7 @@ class Restorer:
             raise RedirectToActive(address)
         raise Unavailable("no node is active that could restore a snapshot; nothing was done")
 
-    def _ended(self, running: asyncio.Future[None]) -> None:
+    def _on_restore_done(self, running: asyncio.Future[None]) -> None:
         """Mark the task's exception as retrieved: the caller has either received it or been cancelled."""
         self._running = None
         if not running.cancelled():
@@ -160,10 +160,10 @@ class Restorer:
 
     # Receiving
 
-    async def _spool(self, upload: Upload, file: Path) -> None:
+    async def _spool_upload(self, upload: Upload, file: Path) -> None:
         """Write the body to a file. Raises RequestTooLarge, or the error that interrupted the upload."""
-        _remove(file)
-        limit = min(UPLOAD_BYTES_MAX, _free(file.parent) - SPARE_BYTES)
+        _remove_file(file)
+        limit = min(UPLOAD_BYTES_MAX, _get_free_bytes(file.parent) - SPARE_BYTES)
         if (upload.length or 0) > limit:
             raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that may be taken here")
         handle = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
@@ -174,10 +174,10 @@ class Restorer:
                 size += len(data)
                 if size - looked > _STRIDE_BYTES:
                     looked = size
-                    limit = min(UPLOAD_BYTES_MAX, size + _free(file.parent) - SPARE_BYTES)
+                    limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - SPARE_BYTES)
                 if size > limit:
                     raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that may be taken")
-                await self._worker.run(_write, handle, data)
+                await self._worker.run(_write_all, handle, data)
         except OSError as error:
             raise Unavailable(f"the snapshot cannot be stored: {error.strerror}; nothing was done") from error
         finally:
@@ -191,7 +191,7 @@ class Restorer:
         self._membership.is_frozen = True
         try:
             draft = await self._worker.run(StageDraft, self._target.folder, BUILT)
-            unpacked = await self._unpack(file, draft, is_forced=is_forced)
+            unpacked = await self._unpack_archive(file, draft, is_forced=is_forced)
             index = await self._target.restore(draft)
             _log.warning(
                 "snapshot restored",
@@ -218,17 +218,17 @@ class Restorer:
             self._membership.is_frozen = False
             if draft is not None:
                 await self._worker.run(draft.discard)
-            await self._worker.run(_remove, file)
+            await self._worker.run(_remove_file, file)
             self._is_busy = False
 
-    async def _unpack(self, file: Path, draft: StageDraft, *, is_forced: bool) -> Unpacked:
+    async def _unpack_archive(self, file: Path, draft: StageDraft, *, is_forced: bool) -> Unpacked:
         """Verify and stage the archive. Raises ArchiveInvalid, StageRefused, or BadRequest for a different seal."""
         found: dict[bytes, bytes | None] = {}
 
         def judge(get: Get) -> None:
             found.update((key, get(key)) for key in self._seal_facts.seal_records)
 
-        present = self._present(await self._free_index())
+        present = self._collect_preserved_state(await self._reserve_index())
         unpacked = await self._worker.run(
             lambda: unpack(file, draft, present, judge, is_forced=is_forced, is_stopping=lambda: self._is_stopping)
         )
@@ -237,14 +237,14 @@ class Restorer:
             raise StageRefused("the node stops")
         return unpacked
 
-    async def _free_index(self) -> int:
+    async def _reserve_index(self) -> int:
         """Commit an empty write to get an index that no record has, so that caches detect the replaced records."""
         try:
             return await self._store.log.propose(encode_write(()))
         except ProposalUnknown as error:
             raise ProposalRefused(str(error)) from error  # the write was empty, so nothing changed
 
-    def _present(self, index: int) -> Present:
+    def _collect_preserved_state(self, index: int) -> Present:
         """Collect the current state that survives the restore: the node records and the cluster's CAs."""
         barrier = self._store.barrier
         view = barrier.view(_VIEW)
@@ -254,15 +254,15 @@ class Restorer:
         return Present(barrier.keys.root_key(), index, own, carried, self._store.log.members.format)
 
 
-def _write(handle: int, data: bytes) -> None:
+def _write_all(handle: int, data: bytes) -> None:
     view = memoryview(data)
     while view:
         view = view[os.write(handle, view) :]
 
 
-def _remove(file: Path) -> None:
+def _remove_file(file: Path) -> None:
     file.unlink(missing_ok=True)
 
 
-def _free(folder: Path) -> int:
+def _get_free_bytes(folder: Path) -> int:
     return shutil.disk_usage(folder).free

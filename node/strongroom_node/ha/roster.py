@@ -104,7 +104,7 @@ class Roster:
 
     def find(self, node_id: str) -> NodeRecord:
         """Return a node's record, or an empty record if there is none."""
-        return self._view.get_checked(node_id, _decode) or NodeRecord()
+        return self._view.get_checked(node_id, _decode_record) or NodeRecord()
 
     def all(self) -> dict[str, NodeRecord]:
         """Return all records by node ID."""
@@ -117,7 +117,7 @@ class Roster:
         """
         self._heard[node_id] = self._monotonic()
         with self._view.transaction() as tx:
-            known = tx.get_checked(node_id, _decode)
+            known = tx.get_checked(node_id, _decode_record)
             record = told if known is None else replace(told, non_voter=known.non_voter)
             if record == known:
                 return
@@ -127,7 +127,7 @@ class Roster:
     async def set_non_voter(self, node_id: str, *, non_voter: bool) -> None:
         """Set whether a node is a permanent non-voter."""
         with self._view.transaction() as tx:
-            known = tx.get_checked(node_id, _decode) or NodeRecord()
+            known = tx.get_checked(node_id, _decode_record) or NodeRecord()
             tx.put(node_id, msgpack.encode(replace(known, non_voter=non_voter)))
         await tx.commit()
 
@@ -148,5 +148,5 @@ class Roster:
         self._heard.clear()
 
 
-def _decode(packed: bytes) -> NodeRecord:
+def _decode_record(packed: bytes) -> NodeRecord:
     return msgpack.decode(packed, type=NodeRecord)

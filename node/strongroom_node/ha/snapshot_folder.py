@@ -78,10 +78,10 @@ class Folder:
         """Open the directory, creating missing components. Raises FolderRefused."""
         self.path = place.path
         self._file = self._handle = -1
-        self._handle = self._opened(place)
+        self._handle = self._open_directory(place)
 
     @staticmethod
-    def _opened(place: Place) -> int:
+    def _open_directory(place: Place) -> int:
         try:
             return open_below(place.root, place.parts)
         except OSError as error:

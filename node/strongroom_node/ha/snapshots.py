@@ -137,7 +137,7 @@ class ArchivePieces:
         if piece is None:
             seconds = round(time.monotonic() - making.began, 3)
             _log.info("snapshot made", index=making.index, bytes=making.size, seconds=seconds)
-            self._end()
+            self._release_view()
             raise StopAsyncIteration
         making.size += len(piece)
         return piece
@@ -146,9 +146,9 @@ class ArchivePieces:
         """Release the view of the store, aborting the archive if it is incomplete."""
         if not self._is_over and self._making is not None:
             _log.warning("snapshot broken off", index=self._making.index, bytes=self._making.size)
-        self._end()
+        self._release_view()
 
-    def _end(self) -> None:
+    def _release_view(self) -> None:
         self._is_over = True
         if self._making is not None:
             self._making.moment.close()

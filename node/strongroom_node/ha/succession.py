@@ -99,7 +99,7 @@ class Succession:
             await self._missed.wait()
             self._missed.clear()
             if self._barrier.keys.is_behind:  # every entry applied during a search signals the same miss
-                await self._search()
+                await self._fetch_root_key()
 
     async def answer(self, request: Forwarded) -> Answer:
         """Handle another member's root key message, whether or not this node is active. Raises ForwardRefused."""
@@ -113,7 +113,7 @@ class Succession:
             raise ForwardRefused(str(error)) from error
         return Answer({}, b"")
 
-    async def _search(self) -> None:
+    async def _fetch_root_key(self) -> None:
         """Request the root key from each member in turn, the active node first, until the keyring decrypts."""
         barrier, log, own = self._barrier, self._store.log, self._store.settings.node_id
         began = time.monotonic()

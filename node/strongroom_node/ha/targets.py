@@ -68,7 +68,7 @@ class JoinTarget:
         loop = asyncio.get_running_loop()
         found = await loop.getaddrinfo(name, port or self.port, type=socket.SOCK_STREAM)
         hosts = dict.fromkeys((str(address[0]), int(address[1])) for *_, address in found)
-        return [f"{self.scheme}://{_bracketed(host)}:{number}" for host, number in list(hosts)[:ADDRESSES_MAX]]
+        return [f"{self.scheme}://{_bracket_ipv6(host)}:{number}" for host, number in list(hosts)[:ADDRESSES_MAX]]
 
 
 def parse_discovery(text: str) -> tuple[str, int]:
@@ -92,5 +92,5 @@ def _require_url(address: str) -> None:
         raise BadRequest("leader_api_addr must be a URL: https://host:port")
 
 
-def _bracketed(host: str) -> str:
+def _bracket_ipv6(host: str) -> str:
     return f"[{host}]" if ":" in host else host
