@@ -138,7 +138,7 @@ async def keys_of_node(system: SystemView) -> AWSKeys:
     The AWS SDK searches the environment, files, web identity, and container and instance metadata.
     """
     session = await system.run_blocking(_session)  # importing the SDK is slow
-    keys = None if session is None else await _found_by(session)
+    keys = None if session is None else await _resolve_credentials(session)
     if keys is None:
         raise UpstreamFailed(
             "no AWS keys: set access_key and secret_key, or install the extra awskms, which finds those of the node"
@@ -146,7 +146,7 @@ async def keys_of_node(system: SystemView) -> AWSKeys:
     return keys
 
 
-async def _found_by(session: Any) -> AWSKeys | None:
+async def _resolve_credentials(session: Any) -> AWSKeys | None:
     """Return the credentials of an SDK session, if any. Raises UpstreamFailed if their provider fails."""
     from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415 - an extra
 
@@ -189,7 +189,7 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
         answer = await web.ask("POST", url.rstrip("/") + "/", headers=headers, body=body)
     except web.WebFailed as error:
         raise AWSAway(f"AWS does not answer: {error}") from error
-    root = _parse(answer.body)
+    root = _parse_xml(answer.body)
     if answer.status == 200 and root is not None:
         return root
     code = "" if root is None else root.findtext(".//{*}Code", "")
@@ -197,15 +197,15 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
     if answer.status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
         message = f"AWS answers {action} with status {answer.status}"
         raise AWSAway(message, is_throttled=is_throttled, status=answer.status)
-    raise AWSRefused(action, code, "" if root is None else _reason(code, root))
+    raise AWSRefused(action, code, "" if root is None else _extract_error_message(code, root))
 
 
-def _reason(code: str, root: ET.Element) -> str:
+def _extract_error_message(code: str, root: ET.Element) -> str:
     """Return the AWS error message, except for signature errors, which echo the request and its session token."""
     return "" if "Signature" in code else root.findtext(".//{*}Message", "")[:REASON_CHARACTERS_MAX]
 
 
-def _parse(body: bytes) -> ET.Element | None:
+def _parse_xml(body: bytes) -> ET.Element | None:
     """Parse XML, or return None. Declarations are rejected: entities could expand to gigabytes, or read files."""
     try:
         text = body.decode()

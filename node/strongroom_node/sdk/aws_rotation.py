@@ -88,24 +88,24 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 CHANGE: Final = Records("root-rotation", Change)
 
 
-async def _rotate(engine: RootKeyEngine, _request: Request) -> Response | None:
+async def _rotate_root(engine: RootKeyEngine, _request: Request) -> Response | None:
     """Create a new access key and switch to it once AWS accepts it."""
     engine.system.connection().require()
     async with engine.rotating_root:
         change = CHANGE.get(engine.view)
         if change is not None and engine.root_key.access_key not in {change.old_access_key, change.access_key}:
-            await _finish(engine)  # the pending rotation was for other keys; the current key still needs one
+            await _finish_rotation(engine)  # the pending rotation was for other keys; the current key still needs one
             change = None
-        change = change or await _begin(engine)
+        change = change or await _start_rotation(engine)
         answer = Response(data={"access_key": change.access_key})
         try:
-            await _finish(engine)
+            await _finish_rotation(engine)
         except NotYet:
             answer.warn("AWS does not know the new key yet; it replaces the old one as soon as AWS does")
         return answer
 
 
-async def _begin(engine: RootKeyEngine) -> Change:
+async def _start_rotation(engine: RootKeyEngine) -> Change:
     """Create a new access key and store the pending rotation. Raises BadRequest if no key can be created."""
     root, path = engine.root_key, engine.root_records.folder
     if not root.access_key:
@@ -114,7 +114,7 @@ async def _begin(engine: RootKeyEngine) -> Change:
         user = (await engine.call_with_key(root, "iam", "GetUser")).findtext(".//{*}User/{*}UserName", "")
         if not user:
             raise BadRequest(f"the keys of {path} belong to the AWS account itself: make a user for them")
-        keys = await _keys_of(engine, user)
+        keys = await _list_access_keys(engine, user)
         if len(keys) >= KEYS_MAX:
             raise BadRequest(
                 f"AWS takes two keys of a user, and {user} has {' and '.join(keys)} already. "
@@ -133,12 +133,12 @@ async def _begin(engine: RootKeyEngine) -> Change:
     return change
 
 
-async def _keys_of(engine: RootKeyEngine, user: str) -> list[str]:
+async def _list_access_keys(engine: RootKeyEngine, user: str) -> list[str]:
     members = await list_members(partial(engine.call_with_key, engine.root_key, "iam", "ListAccessKeys", UserName=user))
     return [key.findtext("{*}AccessKeyId", "") for key in members]
 
 
-async def _finish(engine: RootKeyEngine) -> None:
+async def _finish_rotation(engine: RootKeyEngine) -> None:
     """Resume the pending rotation, if any, from the step it has reached. Raises NotYet."""
     change = CHANGE.get(engine.view)
     if change is None:
@@ -147,7 +147,7 @@ async def _finish(engine: RootKeyEngine) -> None:
     if engine.root_key.access_key == change.old_access_key:
         if not await engine.wait_for_key(new_key, ("iam", "GetUser"), ("sts", "GetCallerIdentity")):
             raise NotYet("AWS does not know the new key yet")
-        await _take_over(engine, change)
+        await _activate_new_key(engine, change)
     # If an operator has configured another key in the meantime, the new key is the one to delete.
     is_used = engine.root_key.access_key == change.access_key
     unneeded = change.old_access_key if is_used else change.access_key
@@ -157,10 +157,10 @@ async def _finish(engine: RootKeyEngine) -> None:
     except AWSRefused as error:
         if is_used and error.code != MISSING:
             raise
-    await _forget(engine, change)
+    await _clear_rotation(engine, change)
 
 
-async def _forget(engine: RootKeyEngine, change: Change) -> None:
+async def _clear_rotation(engine: RootKeyEngine, change: Change) -> None:
     with engine.view.transaction() as tx:
         if CHANGE.get(tx) == change:
             CHANGE.put(tx, "", change, None)
@@ -168,7 +168,7 @@ async def _forget(engine: RootKeyEngine, change: Change) -> None:
     await tx.commit()
 
 
-async def _take_over(engine: RootKeyEngine, change: Change) -> None:
+async def _activate_new_key(engine: RootKeyEngine, change: Change) -> None:
     """Write the new key to the configuration, unless an operator has configured another one."""
     with engine.view.transaction() as tx:
         before = engine.root_records.get(tx)
@@ -178,24 +178,24 @@ async def _take_over(engine: RootKeyEngine, change: Change) -> None:
     await tx.commit()
 
 
-async def _go_on(engine: RootKeyEngine, _name: str) -> None:
+async def _resume_rotation(engine: RootKeyEngine, _name: str) -> None:
     """Finish a rotation, or abandon it if the new key was deleted: by now AWS would list the key."""
     async with engine.rotating_root:
         try:
-            await _finish(engine)
+            await _finish_rotation(engine)
         except NotYet:
             change = CHANGE.get(engine.view)
-            if change is None or change.access_key in await _keys_of(engine, change.user):
+            if change is None or change.access_key in await _list_access_keys(engine, change.user):
                 raise
-            await _forget(engine, change)
+            await _clear_rotation(engine, change)
 
 
-TASK: Final = TaskType("rotate-root", _go_on)
+TASK: Final = TaskType("rotate-root", _resume_rotation)
 
 PATHS = (
     Path(
         "config/rotate-root",
-        update=_rotate,
+        update=_rotate_root,
         where=Where.ACTIVE,
         help="Replace the configured access key with one that only this cluster knows.",
     ),

@@ -30,10 +30,10 @@ def address_in(address: str, cidrs: Iterable[str]) -> bool:
     An IPv4-mapped IPv6 address (`::ffff:10.0.0.1`) counts as IPv4. An address that cannot be parsed, such as that of a
     Unix socket, is in no network.
     """
-    networks = [_network(cidr) for cidr in cidrs]
+    networks = [_parse_network(cidr) for cidr in cidrs]
     if not networks:
         return True
-    found = _address(address)
+    found = _parse_address(address)
     return found is not None and any(found in network for network in networks)
 
 
@@ -61,27 +61,27 @@ def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
 
 def parse_blocks(texts: Sequence[str]) -> tuple[str, ...]:
     """Normalize like `parse_cidrs`, but write a single address as a block: `10.0.0.1/32`. Raises BadRequest."""
-    return tuple(text if "/" in text else str(_network(text)) for text in parse_cidrs(texts))
+    return tuple(text if "/" in text else str(_parse_network(text)) for text in parse_cidrs(texts))
 
 
 def is_within(cidr: str, outer: Iterable[str]) -> bool:
     """Return whether one of the outer networks contains the whole block. An empty list contains every block."""
-    block, networks = _network(cidr), [_network(text) for text in outer]
-    return not networks or any(_holds(network, block) for network in networks)
+    block, networks = _parse_network(cidr), [_parse_network(text) for text in outer]
+    return not networks or any(_contains_network(network, block) for network in networks)
 
 
-def _holds(outer: _Network, inner: _Network) -> bool:
+def _contains_network(outer: _Network, inner: _Network) -> bool:
     return outer.version == inner.version and outer.prefixlen <= inner.prefixlen and inner.network_address in outer
 
 
 @lru_cache(maxsize=1024)
-def _network(cidr: str) -> _Network:
+def _parse_network(cidr: str) -> _Network:
     """Parse a CIDR block and drop its host bits: `10.1.2.3/24` means `10.1.2.0/24`. Raises ValueError."""
     return ip_network(cidr.strip(), strict=False)
 
 
 @lru_cache(maxsize=4096)
-def _address(text: str) -> IPv4Address | IPv6Address | None:
+def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
     try:
         address = ip_address(text.partition("%")[0])
     except ValueError:

@@ -28,7 +28,7 @@ def decode_base64(text: str) -> bytes:
             return pybase64.b64decode(joined, validate=True)
         except ValueError:
             pass
-    raise Base64Invalid(f"illegal base64 data at input byte {_first_wrong(text)}")
+    raise Base64Invalid(f"illegal base64 data at input byte {_find_invalid_offset(text)}")
 
 
 def encode_base64(raw: bytes) -> str:
@@ -48,7 +48,7 @@ def encode_base64url(raw: bytes) -> str:
     return encode_base64(raw).rstrip("=").replace("+", "-").replace("/", "_")
 
 
-def _first_wrong(text: str) -> int:
+def _find_invalid_offset(text: str) -> int:
     """Return the offset of the first invalid byte or, if only padding is missing, of the incomplete group."""
     raw = text.encode(errors="surrogatepass")
     strange = _STRANGE.search(raw)

@@ -18,9 +18,9 @@ def envelope(request_id: str, response: Response) -> dict[str, Any]:
         "renewable": secret is not None and secret.renewable,
         "lease_duration": response.lease_duration if secret is None else int(secret.ttl),
         "data": None if wrapped is not None else data,
-        "wrap_info": None if wrapped is None else _wrap_info(wrapped),
+        "wrap_info": None if wrapped is None else _format_wrap_info(wrapped),
         "warnings": response.warnings or None,
-        "auth": None if auth is None or wrapped is not None else _auth(auth),
+        "auth": None if auth is None or wrapped is not None else _format_auth(auth),
         "mount_type": response.mount_type,
     }
     if response.flat and data is not None:
@@ -28,7 +28,7 @@ def envelope(request_id: str, response: Response) -> dict[str, Any]:
     return body
 
 
-def _wrap_info(info: WrapInfo) -> dict[str, Any]:
+def _format_wrap_info(info: WrapInfo) -> dict[str, Any]:
     shown: dict[str, Any] = {
         "token": info.token,
         "accessor": info.accessor,
@@ -41,7 +41,7 @@ def _wrap_info(info: WrapInfo) -> dict[str, Any]:
     return shown
 
 
-def _auth(auth: Auth) -> dict[str, Any]:
+def _format_auth(auth: Auth) -> dict[str, Any]:
     shown: dict[str, Any] = {
         "client_token": auth.client_token,
         "accessor": auth.accessor,

@@ -96,7 +96,7 @@ class Text(Field):
             return "1" if value else "0"
         if isinstance(value, (int, float)):
             return str(value)
-        raise FieldInvalid(f"expected a string, got {_kind(value)}")
+        raise FieldInvalid(f"expected a string, got {_describe_type(value)}")
 
 
 class Name(Text):
@@ -147,7 +147,7 @@ class Int(Field):
         elif value == "":
             number = 0
         else:
-            raise FieldInvalid(f"expected a number, got {_kind(value)}")
+            raise FieldInvalid(f"expected a number, got {_describe_type(value)}")
         if not -(1 << 63) <= number < 1 << 63:
             raise FieldInvalid("number out of range")
         return number
@@ -182,7 +182,7 @@ class Number(Field):
                 raise FieldInvalid("number out of range") from error
         if isinstance(value, str) and re.fullmatch(r"[+-]?\d{1,20}(\.\d{1,20})?", value):
             return float(value)
-        raise FieldInvalid(f"expected a number, got {_kind(value)}")
+        raise FieldInvalid(f"expected a number, got {_describe_type(value)}")
 
 
 class Bool(Field):
@@ -203,7 +203,7 @@ class Bool(Field):
             return value != 0
         if isinstance(value, str) and value in self._words:
             return self._words[value]
-        raise FieldInvalid(f"expected a boolean, got {_kind(value)}")
+        raise FieldInvalid(f"expected a boolean, got {_describe_type(value)}")
 
 
 class Duration(Field):
@@ -216,7 +216,7 @@ class Duration(Field):
     def coerce(self, value: Any) -> Any:
         """Return the duration in seconds, as a float."""
         if not isinstance(value, (int, float, str)) or isinstance(value, bool):
-            raise FieldInvalid(f"expected a duration, got {_kind(value)}")
+            raise FieldInvalid(f"expected a duration, got {_describe_type(value)}")
         try:
             seconds = parse_duration(value)
         except DurationInvalid as error:
@@ -258,7 +258,7 @@ class StringList(Field):
             return [(item if isinstance(item, str) else _TEXT.coerce(item)).strip() for item in value]
         if isinstance(value, (int, float)):
             return [str(Text.coerce(_TEXT, value))]
-        raise FieldInvalid(f"expected a list of strings, got {_kind(value)}")
+        raise FieldInvalid(f"expected a list of strings, got {_describe_type(value)}")
 
 
 class KeyValue(Field):
@@ -271,8 +271,8 @@ class KeyValue(Field):
     def coerce(self, value: Any) -> Any:
         """Convert the value to a dict of strings."""
         if isinstance(value, str):
-            value = _from_json(value) if value.lstrip().startswith("{") else _pairs(value)
-        value = _merged(value)
+            value = _decode_json(value) if value.lstrip().startswith("{") else _split_pairs(value)
+        value = _merge_maps(value)
         if isinstance(value, dict):
             return {str(key): Text.coerce(_TEXT, item) for key, item in value.items()}
         if isinstance(value, list):
@@ -280,7 +280,7 @@ class KeyValue(Field):
             if any(not separator for _, separator, _ in pairs):
                 raise FieldInvalid("expected key=value pairs")
             return {key.strip(): item.strip() for key, _, item in pairs}
-        raise FieldInvalid(f"expected a map, got {_kind(value)}")
+        raise FieldInvalid(f"expected a map, got {_describe_type(value)}")
 
 
 class Map(Field):
@@ -292,13 +292,13 @@ class Map(Field):
     def coerce(self, value: Any) -> Any:
         """Convert the value to a dict."""
         if isinstance(value, str) and value.strip():
-            text = value if value.lstrip().startswith("{") else _from_base64(value)
-            value = _from_json(text)
+            text = value if value.lstrip().startswith("{") else _decode_base64(value)
+            value = _decode_json(text)
             self.check_size(value)
-        value = _merged(value)
+        value = _merge_maps(value)
         if isinstance(value, dict):
             return value
-        raise FieldInvalid(f"expected a map, got {_kind(value)}")
+        raise FieldInvalid(f"expected a map, got {_describe_type(value)}")
 
 
 class AnyValue(Field):
@@ -338,13 +338,13 @@ class Ignored(Placeholder):
     __slots__ = ()
 
 
-def _pairs(text: str) -> list[str]:
+def _split_pairs(text: str) -> list[str]:
     """Split "a=b,c=d" into pairs. If any part lacks `=`, the commas belong to the value: `street=1 Main St, Apt 2`."""
     pieces = [piece for piece in text.split(",") if piece.strip()]
     return pieces if all("=" in piece for piece in pieces) else [text]
 
 
-def _merged(value: Any) -> Any:
+def _merge_maps(value: Any) -> Any:
     """Merge a list of maps into one map. HCL blocks become such lists in JSON, and Vault accepts them."""
     if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
         return {key: item for each in value for key, item in each.items()}
@@ -355,7 +355,7 @@ _TEXT = Text()
 _DURATION = SignedDuration()
 
 
-def _kind(value: Any) -> str:
+def _describe_type(value: Any) -> str:
     """Return the JSON name of the value's type, and never the value, which may be a secret."""
     if value is None:
         return "null"
@@ -363,14 +363,14 @@ def _kind(value: Any) -> str:
     return names.get(type(value), "something else")
 
 
-def _from_json(text: str) -> Any:
+def _decode_json(text: str) -> Any:
     try:
         return msgspec.json.decode(text)  # `json` would accept lone surrogates, which no response can encode
     except (msgspec.DecodeError, RecursionError) as error:
         raise FieldInvalid("not a JSON object") from error
 
 
-def _from_base64(text: str) -> str:
+def _decode_base64(text: str) -> str:
     try:
         return base64.b64decode(text, validate=True).decode()
     except ValueError as error:

@@ -25,19 +25,19 @@ _OPERATIONS = (
 def path_help(kind: EngineType, table: PathTable, request: Request) -> Response:
     """Return help for the requested path, or for the engine at the mount's root. As in Vault, it has no envelope."""
     if request.relative.strip("/") and request.declaration is not None:
-        text = _of_path(request, request.declaration)
+        text = _format_path_help(request, request.declaration)
     else:
-        text = _of_engine(kind, table)
+        text = _format_engine_help(kind, table)
     return Response(raw=Answer(200, msgspec.json.encode({"help": text, "see_also": None})))
 
 
-def _of_path(request: Request, path: Path) -> str:
+def _format_path_help(request: Request, path: Path) -> str:
     lines = [f"Request:        {request.relative}", f"Matching Route: ^{path.pattern}$", "", path.help]
-    lines += _of_fields("PARAMETERS", path.all_fields)
-    lines += _of_fields("ANSWER", {name: path.answer[name] for name in path.answer if name not in path.captures})
+    lines += _format_fields("PARAMETERS", path.all_fields)
+    lines += _format_fields("ANSWER", {name: path.answer[name] for name in path.answer if name not in path.captures})
     if path.bodies:
         lines += ["", "## BODIES", "", f"    {', '.join(sorted(path.bodies))}"]
-    if token := _token(path):
+    if token := _describe_token_requirement(path):
         lines += ["", "## TOKEN", "", f"    {token}"]
     operations = [operation.value for operation in _OPERATIONS if path.handler(operation) is not None]
     lines += ["", "## OPERATIONS", "", f"    {', '.join(operations)}"]
@@ -46,7 +46,7 @@ def _of_path(request: Request, path: Path) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _of_fields(title: str, fields: Mapping[str, Field]) -> list[str]:
+def _format_fields(title: str, fields: Mapping[str, Field]) -> list[str]:
     lines = ["", f"## {title}"] if fields else []
     for name, declared in sorted(fields.items()):
         kind = type(declared).__name__.lower() + (", secret" if declared.secret else "")
@@ -54,7 +54,7 @@ def _of_fields(title: str, fields: Mapping[str, Field]) -> list[str]:
     return lines
 
 
-def _token(path: Path) -> str:
+def _describe_token_requirement(path: Path) -> str:
     """Describe the path's token requirement if it differs from the normal policy check."""
     if path.unauthenticated:
         return "None is needed."
@@ -63,7 +63,7 @@ def _token(path: Path) -> str:
     return "Its policies must grant sudo as well." if path.sudo else ""
 
 
-def _of_engine(kind: EngineType, table: PathTable) -> str:
+def _format_engine_help(kind: EngineType, table: PathTable) -> str:
     lines = ["## DESCRIPTION", "", kind.help or kind.summary, "", "## PATHS", ""]
     lines.append("The following paths are supported by this engine. To view help for")
     lines.append("any of the paths below, use the help command with any route matching")

@@ -29,10 +29,10 @@ class Named(NamedTuple):
 
 def names_of(paths: Iterable[Path]) -> dict[int, Named]:
     """Return the paths that contain such a name, keyed by `id(path)` for a fast lookup on every request."""
-    return {id(path): named for path in paths if (named := _named(path)) is not None}
+    return {id(path): named for path in paths if (named := _find_name(path)) is not None}
 
 
-def _named(path: Path) -> Named | None:
+def _find_name(path: Path) -> Named | None:
     for found in _PLACEHOLDER.finditer(path.pattern):
         declared = path.fields.get(found[1])
         if declared is None or (declared.fold is Field.fold and not declared.has_slash):

@@ -17,16 +17,16 @@ def proxy_for(url: str, settings: Mapping[str, str]) -> str | None:
     """Return the proxy for a URL, or None. `settings` comes from `urllib.request.getproxies_environment`."""
     parts = urlsplit(url)
     proxy, host = settings.get(parts.scheme, ""), (parts.hostname or "").rstrip(".")
-    address = _address(host)
+    address = _parse_address(host)
     if not proxy or host == "localhost" or (address is not None and address.is_loopback):
         return None
     port = parts.port or _PORTS.get(parts.scheme)
-    if any(_is_meant(entry, host, address, port) for entry in settings.get("no", "").lower().split(",")):
+    if any(_matches_no_proxy(entry, host, address, port) for entry in settings.get("no", "").lower().split(",")):
         return None
     return proxy if "://" in proxy else f"http://{proxy}"
 
 
-def _is_meant(entry: str, host: str, address: Address | None, port: int | None) -> bool:
+def _matches_no_proxy(entry: str, host: str, address: Address | None, port: int | None) -> bool:
     """Return whether a `NO_PROXY` entry matches a host: `*`, its address or network, its name, or a parent domain."""
     entry = entry.strip()
     if entry.count(":") == 1 or "]:" in entry:
@@ -44,7 +44,7 @@ def _is_meant(entry: str, host: str, address: Address | None, port: int | None) 
     return bool(domain) and (host.endswith(f".{domain}") or host == entry)
 
 
-def _address(host: str) -> Address | None:
+def _parse_address(host: str) -> Address | None:
     try:
         return ip_address(host)
     except ValueError:

@@ -78,45 +78,47 @@ def png(text: str, pixels: int) -> bytes:
 def encode(text: str) -> Rows:
     """Return the modules of the smallest QR code that holds the text. Raises QRImpossible."""
     data = text.encode()
-    version = _version_for(len(data))
-    codewords = _interleaved(_padded(data, version), version)
-    rows, fixed = _patterns(version)
+    version = _select_version(len(data))
+    codewords = _interleave_blocks(_encode_data(data, version), version)
+    rows, fixed = _draw_function_patterns(version)
     bits = (byte >> shift & 1 for byte in codewords for shift in range(7, -1, -1))
-    for (y, x), bit in zip(_places(fixed), bits, strict=False):  # up to 7 modules are left over, and light
+    for (y, x), bit in zip(
+        _iterate_data_modules(fixed), bits, strict=False
+    ):  # up to 7 modules are left over, and light
         rows[y][x] = bit
-    return min((_masked(rows, fixed, number) for number in range(len(_MASKS))), key=_penalty)
+    return min((_apply_mask(rows, fixed, number) for number in range(len(_MASKS))), key=_compute_penalty)
 
 
 # --- codewords
 
 
 @cache
-def _data_bytes(version: int) -> int:
+def _compute_data_capacity(version: int) -> int:
     """Return the bytes available for mode, length and data, excluding function patterns and error correction."""
-    _, fixed = _patterns(version)
+    _, fixed = _draw_function_patterns(version)
     return sum(row.count(0) for row in fixed) // 8 - _BLOCKS[version - 1] * _CORRECTIONS[version - 1]
 
 
-def _count_bytes(version: int) -> int:
+def _get_length_field_bytes(version: int) -> int:
     return 1 if version < 10 else 2
 
 
-def _version_for(length: int) -> int:
+def _select_version(length: int) -> int:
     for version in range(1, len(_BLOCKS) + 1):
-        if 1 + _count_bytes(version) + length <= _data_bytes(version):
+        if 1 + _get_length_field_bytes(version) + length <= _compute_data_capacity(version):
             return version
-    raise QRImpossible(f"a QR code holds {_data_bytes(len(_BLOCKS)) - 3} bytes here; the text has {length}")
+    raise QRImpossible(f"a QR code holds {_compute_data_capacity(len(_BLOCKS)) - 3} bytes here; the text has {length}")
 
 
-def _padded(data: bytes, version: int) -> bytes:
+def _encode_data(data: bytes, version: int) -> bytes:
     """Encode the mode (4 bits), length, data, terminator (4 zero bits) and padding."""
-    size, count_bytes = _data_bytes(version), _count_bytes(version)
+    size, count_bytes = _compute_data_capacity(version), _get_length_field_bytes(version)
     bits = (_BYTE_MODE << 8 * count_bytes | len(data)) << 8 * len(data) | int.from_bytes(data, "big")
     begun = (bits << 4).to_bytes(1 + count_bytes + len(data), "big")
     return begun + (_FILLERS * size)[: size - len(begun)]
 
 
-def _interleaved(data: bytes, version: int) -> bytes:
+def _interleave_blocks(data: bytes, version: int) -> bytes:
     """Split the data into blocks, compute their error correction bytes, and interleave the blocks byte by byte."""
     count, corrections = _BLOCKS[version - 1], _CORRECTIONS[version - 1]
     short, longer = divmod(len(data), count)
@@ -125,13 +127,13 @@ def _interleaved(data: bytes, version: int) -> bytes:
         size = short + (number >= count - longer)
         blocks.append(data[at : at + size])
         at += size
-    checks = [_corrections(block, corrections) for block in blocks]
+    checks = [_compute_error_correction(block, corrections) for block in blocks]
     mixed = bytearray(block[at] for at in range(short + 1) for block in blocks if at < len(block))
     mixed += bytes(check[at] for at in range(corrections) for check in checks)
     return bytes(mixed)
 
 
-def _times(left: int, right: int) -> int:
+def _multiply_gf256(left: int, right: int) -> int:
     """Multiply in GF(256) modulo x^8 + x^4 + x^3 + x^2 + 1."""
     product = 0
     while right:
@@ -142,31 +144,31 @@ def _times(left: int, right: int) -> int:
 
 
 @cache
-def _generator(degree: int) -> bytes:
+def _build_generator(degree: int) -> bytes:
     """Return the coefficients of (x - 1)(x - 2)(x - 4)..., without the leading 1."""
     found, root = [1], 1
     for _ in range(degree):
-        found = [left ^ _times(right, root) for left, right in zip([*found, 0], [0, *found], strict=True)]
-        root = _times(root, 2)
+        found = [left ^ _multiply_gf256(right, root) for left, right in zip([*found, 0], [0, *found], strict=True)]
+        root = _multiply_gf256(root, 2)
     return bytes(found[1:])
 
 
-def _corrections(block: bytes, count: int) -> bytes:
+def _compute_error_correction(block: bytes, count: int) -> bytes:
     """Return the Reed-Solomon bytes: the remainder of the block divided by the generator polynomial."""
     rest = bytearray(count)
-    generator = _generator(count)
+    generator = _build_generator(count)
     for byte in block:
         factor = byte ^ rest[0]
         rest = rest[1:] + b"\0"
         for at, coefficient in enumerate(generator):
-            rest[at] ^= _times(coefficient, factor)
+            rest[at] ^= _multiply_gf256(coefficient, factor)
     return bytes(rest)
 
 
 # --- modules
 
 
-def _patterns(version: int) -> tuple[Rows, Rows]:
+def _draw_function_patterns(version: int) -> tuple[Rows, Rows]:
     """Return an empty code with its function patterns, and a map of the modules that they occupy."""
     size = 17 + 4 * version
     rows, fixed = [bytearray(size) for _ in range(size)], [bytearray(size) for _ in range(size)]
@@ -180,12 +182,12 @@ def _patterns(version: int) -> tuple[Rows, Rows]:
         put(at, 6, at % 2 == 0)
     for y, x in ((3, 3), (3, size - 4), (size - 4, 3)):  # finder patterns and their separators
         _put_rings(put, y, x, (True, True, False, True, False))
-    centres = _alignment(version)
+    centres = _list_alignment_centers(version)
     for y, x in {(y, x) for y in centres for x in centres} - {(6, 6), (6, size - 7), (size - 7, 6)}:
         _put_rings(put, y, x, (True, False, True))
     _put_format(put, size, 0)
     if version >= 7:
-        information = _with_check(version, 12, 0x1F25)
+        information = _append_bch_code(version, 12, 0x1F25)
         for number in range(18):
             dark = bool(information >> number & 1)
             put(number // 3, size - 11 + number % 3, dark)
@@ -201,7 +203,7 @@ def _put_rings(put: Put, y: int, x: int, rings: tuple[bool, ...]) -> None:
             put(y + dy, x + dx, rings[max(abs(dy), abs(dx))])
 
 
-def _alignment(version: int) -> list[int]:
+def _list_alignment_centers(version: int) -> list[int]:
     """Return the coordinates of the alignment pattern centers, which apply to both axes (annex E)."""
     if version == 1:
         return []
@@ -210,7 +212,7 @@ def _alignment(version: int) -> list[int]:
     return [6, *(size - 7 - step * number for number in range(gaps - 1, -1, -1))]
 
 
-def _with_check(value: int, check_bits: int, polynomial: int) -> int:
+def _append_bch_code(value: int, check_bits: int, polynomial: int) -> int:
     """Return the value followed by its BCH code."""
     rest = value << check_bits
     while rest.bit_length() > check_bits:
@@ -220,7 +222,7 @@ def _with_check(value: int, check_bits: int, polynomial: int) -> int:
 
 def _put_format(put: Put, size: int, mask: int) -> None:
     """Draw both copies of the format information (level and mask), and the module that is always dark."""
-    information = _with_check(_LEVEL_M << 3 | mask, 10, 0x537) ^ 0x5412
+    information = _append_bch_code(_LEVEL_M << 3 | mask, 10, 0x537) ^ 0x5412
     around = (*range(6), 7, 8)
     for number in range(15):
         dark = bool(information >> number & 1)
@@ -233,7 +235,7 @@ def _put_format(put: Put, size: int, mask: int) -> None:
     put(size - 8, 8, True)
 
 
-def _places(fixed: Rows) -> Iterator[tuple[int, int]]:
+def _iterate_data_modules(fixed: Rows) -> Iterator[tuple[int, int]]:
     """Yield the free modules in data order: column pairs from the right, alternately upward and downward."""
     size = len(fixed)
     rights = [*range(size - 1, 6, -2), *range(5, 0, -2)]
@@ -244,7 +246,7 @@ def _places(fixed: Rows) -> Iterator[tuple[int, int]]:
                     yield y, x
 
 
-def _masked(rows: Rows, fixed: Rows, number: int) -> Rows:
+def _apply_mask(rows: Rows, fixed: Rows, number: int) -> Rows:
     """Return the code with a mask applied to its data and recorded in its format information."""
     mask, size = _MASKS[number], len(rows)
     masked = [
@@ -263,7 +265,7 @@ _RUN: Final = re.compile(rb"\0{5,}|\x01{5,}")
 _LIKE_FINDER: Final = re.compile(rb"(?=\0{4}\x01\0\x01{3}\0\x01|\x01\0\x01{3}\0\x01\0{4})")
 
 
-def _penalty(rows: Rows) -> int:
+def _compute_penalty(rows: Rows) -> int:
     """Score how hard a code is to scan (section 7.8.3): long runs, squares, false finders, dark/light imbalance."""
     size = len(rows)
     total = 0

@@ -205,7 +205,7 @@ class Records(Generic[T]):
         is_folder = self.folder.endswith("/")
         update = write if decide is None else partial(self._write, decide)
         if self._count_max and update is not None:
-            update = partial(self._write_one_more, update)
+            update = partial(self._write_within_limit, update)
         one = Path(
             pattern,
             fields=fields,
@@ -215,7 +215,7 @@ class Records(Generic[T]):
             exists=self.exists if has_create else None,
             answer=answer or {},
             setting=setting and describe is not None,
-            again=None if decide is None or delete not in {None, self.delete} else self._again,
+            again=None if decide is None or delete not in {None, self.delete} else self._rebuild_response,
             help=help,
         )
         if not is_folder:
@@ -227,7 +227,7 @@ class Records(Generic[T]):
         record = self.find(engine, request)
         return None if record is None else Response(data=with_whole_seconds(describe(record)))
 
-    async def _write_one_more(self, write: Handler, engine: Any, request: Request) -> Response | None:
+    async def _write_within_limit(self, write: Handler, engine: Any, request: Request) -> Response | None:
         if self.find(engine, request) is None and self._view(engine).count(self.folder) >= self._count_max:
             raise BadRequest(f"there are {self._count_max} already, the most that a mount takes: use another mount")
         return await write(engine, request)
@@ -236,7 +236,7 @@ class Records(Generic[T]):
         await self.change(engine, request, decide)
         return None
 
-    async def _again(self, engine: Any, request: Request) -> Response | None:
+    async def _rebuild_response(self, engine: Any, request: Request) -> Response | None:
         """Return the empty response of a committed write. Raises NotFound if the request did not write this record."""
         if self._view(engine).prefix + self.folder + self.key(request) not in request.written:
             raise NotFound

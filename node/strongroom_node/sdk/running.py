@@ -27,9 +27,9 @@ class Running:
         task = asyncio.get_running_loop().create_task(work, name=name, context=Context())
         self._tasks.add(task)
         self._names[name] += 1
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._remove_task)
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _remove_task(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         self._names -= Counter((task.get_name(),))
 

@@ -32,16 +32,16 @@ class Schedule:
 
     def next_time(self, after: float) -> float:
         """Return the first due time after `after`, in Unix seconds."""
-        return next(self._times(after, is_reverse=False)).timestamp()
+        return next(self._iterate_times(after, is_reverse=False)).timestamp()
 
     def is_open(self, now: float) -> bool:
         """Return whether due work may run now. Work that missed its window waits for the next one."""
         if not self.window_seconds:
             return True
-        latest = next(self._times(now + 1, is_reverse=True), None)  # + 1 includes the current second
+        latest = next(self._iterate_times(now + 1, is_reverse=True), None)  # + 1 includes the current second
         return latest is not None and now < latest.timestamp() + self.window_seconds
 
-    def _times(self, begin: float, *, is_reverse: bool) -> Iterator[datetime]:
+    def _iterate_times(self, begin: float, *, is_reverse: bool) -> Iterator[datetime]:
         return CronSim(self.line.replace("?", "*"), datetime.fromtimestamp(int(begin), UTC), reverse=is_reverse)
 
 

@@ -16,10 +16,10 @@ def format_micros(value: int) -> str:
     """Format a timestamp as RFC 3339 in UTC, without trailing zeros: `2026-01-02T03:04:05.25Z`."""
     seconds, rest = divmod(value, MICROSECONDS)
     if not rest:
-        return _second(seconds) + "Z"
-    return f"{_second(seconds)}.{rest:06d}".rstrip("0") + "Z"
+        return _format_seconds(seconds) + "Z"
+    return f"{_format_seconds(seconds)}.{rest:06d}".rstrip("0") + "Z"
 
 
 @lru_cache(maxsize=1024)
-def _second(seconds: int) -> str:
+def _format_seconds(seconds: int) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))

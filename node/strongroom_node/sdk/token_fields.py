@@ -73,14 +73,14 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
             "token_no_default_policy": self.no_default_policy,
             "token_num_uses": self.num_uses,
             "token_period": int(self.period),
-            "token_policies": list(self._shown_policies()),
+            "token_policies": list(self._get_display_policies()),
             "token_strictly_bind_ip": self.strictly_bind_ip,
             "token_ttl": int(self.ttl),
             "token_type": self.type,
         }
         return shown | {name: shown[f"token_{name}"] for name in self.replaced}
 
-    def _shown_policies(self) -> tuple[str, ...]:
+    def _get_display_policies(self) -> tuple[str, ...]:
         """Return the policies as given, unless a first-release node, which knows only `policies`, has changed them."""
         given = self.policies_as_given
         return given if sanitize_policies(given) == self.policies else self.policies
@@ -125,11 +125,11 @@ def parse_token_params(request: Given, before: TokenParams | None = None) -> Tok
     if "alias_metadata" in changes:
         changes["alias_custom_metadata"] = changes.pop("alias_metadata") or None
     if "type" in changes:
-        changes["type"] = _type_of(changes["type"])
-    return _checked(msgspec.structs.replace(before, replaced=tuple(sorted(replaced)), **changes))
+        changes["type"] = _parse_token_type(changes["type"])
+    return _validate_params(msgspec.structs.replace(before, replaced=tuple(sorted(replaced)), **changes))
 
 
-def _checked(params: TokenParams) -> TokenParams:
+def _validate_params(params: TokenParams) -> TokenParams:
     """Return the parameters, or raise BadRequest if they are inconsistent."""
     if params.num_uses < 0:
         raise BadRequest("'token_num_uses' cannot be negative")
@@ -148,7 +148,7 @@ def _checked(params: TokenParams) -> TokenParams:
     return params
 
 
-def _type_of(name: str) -> str:
+def _parse_token_type(name: str) -> str:
     if name in _DEFAULT_TYPES:
         return name
     if name not in _TYPES:

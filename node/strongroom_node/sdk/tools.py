@@ -31,11 +31,11 @@ _ALGORITHMS: Final = {
 }
 
 
-def _encoded(raw: bytes, encoding: str) -> str:
+def _encode_output(raw: bytes, encoding: str) -> str:
     return raw.hex() if encoding == "hex" else encode_base64(raw)
 
 
-def _count(request: Request) -> int:
+def _parse_byte_count(request: Request) -> int:
     """Return the requested number of bytes. The URL takes precedence over the body. Raises BadRequest."""
     url = request.fields.get("urlbytes")
     if url is None:
@@ -60,7 +60,7 @@ async def random(_engine: Engine, request: Request) -> Response:
     encoding = request.get("format", "base64")
     if encoding not in {"hex", "base64"}:
         raise BadRequest(f'unsupported encoding format "{encoding[:32]}"; must be "hex" or "base64"')
-    return Response(data={"random_bytes": _encoded(random_bytes(_count(request)), encoding)})
+    return Response(data={"random_bytes": _encode_output(random_bytes(_parse_byte_count(request)), encoding)})
 
 
 async def random_of(engine: Engine, request: Request) -> Response:
@@ -87,7 +87,7 @@ async def digest(engine: Engine, request: Request) -> Response:
         found = hashlib.new(name, data).digest()
     else:
         found = await engine.system.run_blocking(lambda: hashlib.new(name, data).digest())
-    return Response(data={"sum": _encoded(found, encoding)})
+    return Response(data={"sum": _encode_output(found, encoding)})
 
 
 _RANDOM_FIELDS: Final[dict[str, Field]] = {

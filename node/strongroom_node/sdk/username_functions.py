@@ -37,7 +37,7 @@ class Given:
 Function = Callable[[Given, Sequence[Value]], Value]
 
 
-def _typed(name: str, work: Callable[..., Value], *kinds: type, gets_given: bool = False) -> Function:
+def _make_typed_function(name: str, work: Callable[..., Value], *kinds: type, gets_given: bool = False) -> Function:
     """Wrap a function so that it accepts only arguments of these types."""
 
     def call(given: Given, arguments: Sequence[Value]) -> Value:
@@ -50,12 +50,12 @@ def _typed(name: str, work: Callable[..., Value], *kinds: type, gets_given: bool
             raise
         except ValueError:
             raise TemplateInvalid(f"{name} of the username template does not take this value") from None
-        return _bounded(value)
+        return _check_length(value)
 
     return call
 
 
-def _bounded(value: Value) -> Value:
+def _check_length(value: Value) -> Value:
     if isinstance(value, str) and len(value) > VALUE_CHARACTERS_MAX:
         raise TemplateInvalid("a value of the username template is too long")
     return value
@@ -77,13 +77,13 @@ def _truncate_sha256(length: int, text: str) -> str:
     return raw[: length - 8].decode(errors="ignore") + hashlib.sha256(raw[length - 8 :]).hexdigest()[:8]
 
 
-def _random(given: Given, length: int) -> str:
+def _generate_random(given: Given, length: int) -> str:
     if not 0 < length <= VALUE_CHARACTERS_MAX:
         raise ValueError(length)
     return given.random(length)
 
 
-def _uuid(given: Given) -> str:
+def _generate_uuid(given: Given) -> str:
     return str(UUID(bytes=hashlib.sha256(given.random(22).encode()).digest()[:16], version=4))
 
 
@@ -96,7 +96,7 @@ _TIME_PARTS: Final = {
 _TIME_PART: Final = re.compile("|".join(map(re.escape, _TIME_PARTS)))
 
 
-def _timestamp(given: Given, layout: str) -> str:
+def _format_timestamp(given: Given, layout: str) -> str:
     moment = time.gmtime(given.now)
     return _TIME_PART.sub(lambda part: time.strftime(_TIME_PARTS[part[0]], moment), layout)
 
@@ -123,10 +123,10 @@ def _printf(_given: Given, arguments: Sequence[Value]) -> str:
     made = _VERB.sub(written, arguments[0])
     if left:
         raise TemplateInvalid("printf of the username template has more values than places for them")
-    return str(_bounded(made))
+    return str(_check_length(made))
 
 
-def _compared(name: str, decide: Callable[[Value, Sequence[Value]], bool]) -> Function:
+def _make_equality_function(name: str, decide: Callable[[Value, Sequence[Value]], bool]) -> Function:
     def call(_given: Given, arguments: Sequence[Value]) -> bool:
         if len(arguments) < 2 or len(set(map(type, arguments))) > 1:
             raise TemplateInvalid(f"{name} of the username template compares two values of one kind")
@@ -135,7 +135,7 @@ def _compared(name: str, decide: Callable[[Value, Sequence[Value]], bool]) -> Fu
     return call
 
 
-def _ordered(name: str, compare: Callable[[Any, Any], bool]) -> Function:
+def _make_ordering_function(name: str, compare: Callable[[Any, Any], bool]) -> Function:
     def call(_given: Given, arguments: Sequence[Value]) -> bool:
         if tuple(map(type, arguments)) not in {(str, str), (int, int)}:
             raise TemplateInvalid(f"{name} of the username template compares two texts or two numbers")
@@ -155,7 +155,7 @@ def _print(_given: Given, arguments: Sequence[Value]) -> Value:
         ("" if isinstance(before, str) or isinstance(value, str) else " ") + format_value(value)
         for before, value in pairwise(("", *arguments))
     ]
-    return _bounded("".join(parts))
+    return _check_length("".join(parts))
 
 
 def _slice(_given: Given, arguments: Sequence[Value]) -> str:
@@ -168,7 +168,7 @@ def _slice(_given: Given, arguments: Sequence[Value]) -> str:
     raise TemplateInvalid("slice of the username template takes a text and up to two indexes within it")
 
 
-def _not(_given: Given, arguments: Sequence[Value]) -> bool:
+def _negate_value(_given: Given, arguments: Sequence[Value]) -> bool:
     if len(arguments) != 1:
         raise TemplateInvalid("not of the username template takes one value")
     return not arguments[0]
@@ -176,27 +176,31 @@ def _not(_given: Given, arguments: Sequence[Value]) -> bool:
 
 FUNCTIONS: Final[dict[str, Function]] = {
     "printf": _printf,
-    "eq": _compared("eq", lambda first, others: first in others),
-    "ne": _compared("ne", lambda first, others: first != others[0]),
-    **{name: _ordered(name, getattr(operator, name)) for name in ("lt", "le", "gt", "ge")},
+    "eq": _make_equality_function("eq", lambda first, others: first in others),
+    "ne": _make_equality_function("ne", lambda first, others: first != others[0]),
+    **{name: _make_ordering_function(name, getattr(operator, name)) for name in ("lt", "le", "gt", "ge")},
     "print": _print,
     "slice": _slice,
-    "not": _not,
-    "len": _typed("len", lambda text: len(text.encode()), str),
-    "random": _typed("random", _random, int, gets_given=True),
-    "truncate": _typed("truncate", _truncate, int, str),
-    "truncate_sha256": _typed("truncate_sha256", _truncate_sha256, int, str),
-    "uppercase": _typed("uppercase", str.upper, str),
-    "lowercase": _typed("lowercase", str.lower, str),
-    "replace": _typed("replace", lambda old, new, text: text.replace(old, new), str, str, str),
-    "sha256": _typed("sha256", lambda text: hashlib.sha256(text.encode()).hexdigest(), str),
-    "base64": _typed("base64", lambda text: base64.b64encode(text.encode()).decode(), str),
-    "decode_base64": _typed("decode_base64", lambda text: base64.b64decode(text, validate=True).decode(), str),
-    "hex": _typed("hex", lambda text: text.encode().hex(), str),
-    "decode_hex": _typed("decode_hex", lambda text: bytes.fromhex(text).decode(), str),
-    "unix_time": _typed("unix_time", lambda given: str(int(given.now)), gets_given=True),
-    "unix_time_millis": _typed("unix_time_millis", lambda given: str(int(given.now * 1000)), gets_given=True),
-    "timestamp": _typed("timestamp", _timestamp, str, gets_given=True),
-    "uuid": _typed("uuid", _uuid, gets_given=True),
-    "glob": _typed("glob", lambda pattern, text: matches_any(text, (pattern,)), str, str),
+    "not": _negate_value,
+    "len": _make_typed_function("len", lambda text: len(text.encode()), str),
+    "random": _make_typed_function("random", _generate_random, int, gets_given=True),
+    "truncate": _make_typed_function("truncate", _truncate, int, str),
+    "truncate_sha256": _make_typed_function("truncate_sha256", _truncate_sha256, int, str),
+    "uppercase": _make_typed_function("uppercase", str.upper, str),
+    "lowercase": _make_typed_function("lowercase", str.lower, str),
+    "replace": _make_typed_function("replace", lambda old, new, text: text.replace(old, new), str, str, str),
+    "sha256": _make_typed_function("sha256", lambda text: hashlib.sha256(text.encode()).hexdigest(), str),
+    "base64": _make_typed_function("base64", lambda text: base64.b64encode(text.encode()).decode(), str),
+    "decode_base64": _make_typed_function(
+        "decode_base64", lambda text: base64.b64decode(text, validate=True).decode(), str
+    ),
+    "hex": _make_typed_function("hex", lambda text: text.encode().hex(), str),
+    "decode_hex": _make_typed_function("decode_hex", lambda text: bytes.fromhex(text).decode(), str),
+    "unix_time": _make_typed_function("unix_time", lambda given: str(int(given.now)), gets_given=True),
+    "unix_time_millis": _make_typed_function(
+        "unix_time_millis", lambda given: str(int(given.now * 1000)), gets_given=True
+    ),
+    "timestamp": _make_typed_function("timestamp", _format_timestamp, str, gets_given=True),
+    "uuid": _make_typed_function("uuid", _generate_uuid, gets_given=True),
+    "glob": _make_typed_function("glob", lambda pattern, text: matches_any(text, (pattern,)), str, str),
 }

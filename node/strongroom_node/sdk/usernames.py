@@ -81,7 +81,7 @@ class UsernameTemplate:
 
     def fill(self, values: Mapping[str, str], now: float, random: Callable[[int], str] = random_base62) -> str:
         """Render the username for these field values. Raises TemplateInvalid if a function rejects its arguments."""
-        return "".join(_texts(self._nodes, _Values(values, Given(now, random), {})))
+        return "".join(_render_nodes(self._nodes, _Values(values, Given(now, random), {})))
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,12 +100,12 @@ class _Values:
                 self.variables[variable] = self.evaluate(value)
                 return self.variables[variable]
             case _Call(name, arguments):
-                return self._call(name, arguments)
+                return self._call_function(name, arguments)
             case _If():
-                return "".join(_texts(node.then if self.evaluate(node.condition) else node.otherwise, self))
+                return "".join(_render_nodes(node.then if self.evaluate(node.condition) else node.otherwise, self))
         return node
 
-    def _call(self, name: str, arguments: tuple[_Node, ...]) -> Value:
+    def _call_function(self, name: str, arguments: tuple[_Node, ...]) -> Value:
         if name in FUNCTIONS:
             return FUNCTIONS[name](self.given, [self.evaluate(argument) for argument in arguments])
         value: Value = False
@@ -115,7 +115,7 @@ class _Values:
         return value
 
 
-def _texts(nodes: tuple[_Node, ...], values: _Values) -> Iterator[str]:
+def _render_nodes(nodes: tuple[_Node, ...], values: _Values) -> Iterator[str]:
     for node in nodes:
         value = values.evaluate(node)
         if not isinstance(node, _Assignment):
@@ -133,12 +133,12 @@ class _Reader:
         self._numbers = count()
 
     def read(self) -> tuple[_Node, ...]:
-        nodes, end = self._block()
+        nodes, end = self._parse_block()
         if end:
             raise TemplateInvalid(f"unexpected {{{{ {end} }}}} in the username template")
         return nodes
 
-    def _block(self) -> tuple[tuple[_Node, ...], str]:
+    def _parse_block(self) -> tuple[tuple[_Node, ...], str]:
         """Parse up to the next `else` or `end`. Return the nodes and that keyword, or "" at the end of the text."""
         nodes: list[_Node] = []
         for text, tokens in self._pieces:
@@ -161,14 +161,14 @@ class _Reader:
         condition = self._parse_action()
         condition_scope = dict(self._scope)
         if keyword == "with":
-            condition = _Assignment(self._declare(_DOT), condition)
-        then, end = self._block()
+            condition = _Assignment(self._declare_variable(_DOT), condition)
+        then, end = self._parse_block()
         self._scope = condition_scope
         otherwise: tuple[_Node, ...] = ()
         if end == "else" and self._tokens[-1:] == [keyword]:
             otherwise, end = (self._parse_branches(),), "end"  # the inner `end` closes both
         elif end == "else" and not self._tokens:
-            otherwise, end = self._block()
+            otherwise, end = self._parse_block()
         if end != "end" or self._tokens:
             raise TemplateInvalid(f"{{{{ {keyword} }}}} in the username template has no {{{{ end }}}}")
         self._scope = outer_scope
@@ -179,51 +179,51 @@ class _Reader:
         name = operator = ""
         if len(self._tokens) > 1 and self._tokens[-2] in {":=", "="} and _VARIABLE.fullmatch(self._tokens[-1]):
             name, operator = self._tokens.pop(), self._tokens.pop()
-        node = self._pipeline()
+        node = self._parse_pipeline()
         if self._tokens:
-            raise self._unexpected()
+            raise self._build_syntax_error()
         if not operator:
             return node
-        return _Assignment(self._declare(name) if operator == ":=" else self._resolve(name), node)
+        return _Assignment(self._declare_variable(name) if operator == ":=" else self._resolve_variable(name), node)
 
-    def _declare(self, name: str) -> _Variable:
+    def _declare_variable(self, name: str) -> _Variable:
         self._scope[name] = _Variable(next(self._numbers))
         return self._scope[name]
 
-    def _resolve(self, name: str) -> _Variable:
+    def _resolve_variable(self, name: str) -> _Variable:
         if name not in self._scope:
             raise TemplateInvalid(f"{name} is not defined at this place in the username template")
         return self._scope[name]
 
-    def _pipeline(self) -> _Node:
+    def _parse_pipeline(self) -> _Node:
         """Parse commands separated by `|`. Each command receives the previous result as its last argument."""
-        node = self._command(())
+        node = self._parse_command(())
         while self._tokens[-1:] == ["|"]:
             self._tokens.pop()
-            node = self._command((node,))
+            node = self._parse_command((node,))
         return node
 
-    def _command(self, before: tuple[_Node, ...]) -> _Node:
+    def _parse_command(self, before: tuple[_Node, ...]) -> _Node:
         name = self._tokens[-1] if self._tokens else ""
         if name not in _FUNCTION_NAMES:
             if before:
-                raise self._unexpected()
-            return self._operand()
+                raise self._build_syntax_error()
+            return self._parse_operand()
         self._tokens.pop()
         arguments: list[_Node] = []
         while self._tokens and self._tokens[-1] not in {"|", ")"}:
-            arguments.append(self._operand())
+            arguments.append(self._parse_operand())
         return _Call(name, (*arguments, *before))
 
-    def _operand(self) -> _Node:
+    def _parse_operand(self) -> _Node:
         token = self._tokens[-1] if self._tokens else ""
         if token in {"", "|", ")"}:
-            raise self._unexpected()
+            raise self._build_syntax_error()
         if token == "(":
             self._tokens.pop()
-            node = self._pipeline()
+            node = self._parse_pipeline()
             if self._tokens[-1:] != [")"]:
-                raise self._unexpected()
+                raise self._build_syntax_error()
         elif token in _FUNCTION_NAMES:
             node = _Call(token, ())
         else:
@@ -235,11 +235,13 @@ class _Reader:
         if token[0] == "`":
             return token[1:-1]
         if token == _DOT or _VARIABLE.fullmatch(token):
-            return self._resolve(token)
+            return self._resolve_variable(token)
         if token[0] in ".$":
             name = token.lstrip("$.")
             if name not in self._fields:
-                raise TemplateInvalid(f"the username template has no field {token}; it has {_listed(self._fields)}")
+                raise TemplateInvalid(
+                    f"the username template has no field {token}; it has {_format_field_names(self._fields)}"
+                )
             if token[0] == "." and _DOT in self._scope:
                 raise TemplateInvalid(f"inside {{{{ with }}}} of the username template, write ${token}")
             return _Field(name)
@@ -248,16 +250,16 @@ class _Reader:
         try:
             return msgspec.json.decode(token, type=str | int)
         except msgspec.DecodeError:
-            raise self._unexpected() from None
+            raise self._build_syntax_error() from None
 
-    def _unexpected(self) -> TemplateInvalid:
+    def _build_syntax_error(self) -> TemplateInvalid:
         if not self._tokens:
             return TemplateInvalid("something is missing in an action of the username template")
         known = ", ".join(sorted(_FUNCTION_NAMES))
         return TemplateInvalid(f"unexpected {self._tokens[-1]} in the username template; its functions are {known}")
 
 
-def _listed(fields: Collection[str]) -> str:
+def _format_field_names(fields: Collection[str]) -> str:
     return ", ".join(f".{field}" for field in sorted(fields)) or "none"
 
 
@@ -266,17 +268,17 @@ def _pieces(text: str) -> Iterator[tuple[str, list[str]]]:
     at, is_trimmed = 0, False
     for action in _ACTION.finditer(text):
         inside = action[1]
-        yield _between(text[at : action.start()], is_trimmed, inside[:1] == "-" and inside[1:2].isspace())
+        yield _trim_literal(text[at : action.start()], is_trimmed, inside[:1] == "-" and inside[1:2].isspace())
         is_trimmed = inside[-1:] == "-" and inside[-2:-1].isspace()
         inside = inside.removeprefix("-") if inside[1:2].isspace() else inside
         inside = inside[:-1] if is_trimmed else inside
         if not (inside.strip().startswith("/*") and inside.strip().endswith("*/")):
             yield "", _tokens(inside)
         at = action.end()
-    yield _between(text[at:], is_trimmed, False)
+    yield _trim_literal(text[at:], is_trimmed, False)
 
 
-def _between(text: str, is_start_trimmed: bool, is_end_trimmed: bool) -> tuple[str, list[str]]:
+def _trim_literal(text: str, is_start_trimmed: bool, is_end_trimmed: bool) -> tuple[str, list[str]]:
     if "{{" in text:
         raise TemplateInvalid("an action of the username template does not end: }} is missing")
     text = text.lstrip() if is_start_trimmed else text

@@ -35,7 +35,7 @@ class _PublicNames(AbstractResolver):
         await self._names.close()
 
 
-async def _connector(url: str, named_by: str, proxy: str | None) -> aiohttp.TCPConnector | None:
+async def _create_connector(url: str, named_by: str, proxy: str | None) -> aiohttp.TCPConnector | None:
     """Return the connector for a URL from a document, or None for the default. Raises WebFailed or ValueError."""
     asked = URL(url)
     if not named_by or asked.origin() == URL(named_by).origin():
@@ -74,7 +74,9 @@ async def exchange(
         async with (
             asyncio.timeout(seconds),
             aiohttp.ClientSession(
-                connector=aiohttp.UnixConnector(unix_socket) if unix_socket else await _connector(url, named_by, proxy),
+                connector=aiohttp.UnixConnector(unix_socket)
+                if unix_socket
+                else await _create_connector(url, named_by, proxy),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 auto_decompress=False,
             ) as session,
@@ -100,7 +102,7 @@ async def exchange(
     except TimeoutError:
         raise WebFailed(f"no answer in {seconds:.0f} seconds") from None
     except (aiohttp.ClientError, ValueError, OSError) as error:
-        raise WebFailed(_reason(error)) from None
+        raise WebFailed(_describe_error(error)) from None
 
 
 _REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (
@@ -114,7 +116,7 @@ _REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (
 )
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     """Describe a failure without the exception's own message, which contains the address."""
     for kind, reason in _REASONS:
         if isinstance(error, kind):

@@ -150,7 +150,7 @@ class Connection:
         if tls is None or not starts_tls:
             return made
         try:
-            await made._extend(_START_TLS)
+            await made._send_extended_request(_START_TLS)
             wire.require_silence()
             made._transport = await loop.start_tls(transport, wire, tls, server_hostname=host)
         except BaseException:
@@ -176,11 +176,11 @@ class Connection:
         """
         if not name or not password:
             raise ValueError("a bind needs a name and a password")
-        await self._bind(name.encode("utf-8", "replace"), password.encode("utf-8", "surrogatepass"))
+        await self._send_bind(name.encode("utf-8", "replace"), password.encode("utf-8", "surrogatepass"))
 
     async def bind_anonymously(self) -> None:
         """Perform an anonymous bind."""
-        await self._bind(b"", b"")
+        await self._send_bind(b"", b"")
 
     async def search(self, asked: Search) -> list[Entry]:
         """Return the matching entries, ignoring referrals to other servers. Raises DirectoryRefused."""
@@ -192,7 +192,7 @@ class Connection:
                 break
         for entry in found:
             for name, start in entry.more.items():
-                await self._read_on(entry, name, start)
+                await self._read_remaining_values(entry, name, start)
         return found
 
     async def replace(self, dn: str, attribute: str, value: bytes) -> None:
@@ -206,16 +206,16 @@ class Connection:
 
     async def set_password(self, dn: str, password: str) -> None:
         """Set a password with the Password Modify operation (RFC 3062). Raises DirectoryRefused."""
-        await self._extend(
+        await self._send_extended_request(
             _NEW_PASSWORD, element(SEQUENCE, element(0x80, dn.encode()), element(0x82, password.encode()))
         )
 
     # --- messages
 
-    async def _bind(self, name: bytes, password: bytes) -> None:
+    async def _send_bind(self, name: bytes, password: bytes) -> None:
         await self._ask(element(_BIND, integer(3), element(OCTETS, name), element(0x80, password)), _BOUND)
 
-    async def _extend(self, name: bytes, value: bytes | None = None) -> None:
+    async def _send_extended_request(self, name: bytes, value: bytes | None = None) -> None:
         parts = [element(0x80, name)] if value is None else [element(0x80, name), element(0x81, value)]
         await self._ask(element(_EXTENDED, *parts), _EXTENDED_ANSWER)
 
@@ -237,20 +237,20 @@ class Connection:
             value = element(SEQUENCE, integer(asked.page_size), element(OCTETS, cookie))
             control = element(_CONTROLS, element(SEQUENCE, element(OCTETS, _PAGES), element(OCTETS, value)))
         self._send(request, control)
-        async with _answer(self._seconds):
+        async with _guard_response(self._seconds):
             while True:
-                tag, content, controls = await self._receive()
+                tag, content, controls = await self._receive_response()
                 if tag == _ENTRY:
-                    found.append(_entry(content))
+                    found.append(_parse_entry(content))
                     if len(found) > ENTRIES_MAX:
                         raise DirectoryFailed(f"a search found more than {ENTRIES_MAX} entries")
                 elif tag == _SEARCHED:
-                    _check(content)
-                    return _next_page(controls)
+                    _check_result(content)
+                    return _parse_page_cookie(controls)
                 elif tag != _REFERENCE:
                     raise ValueError
 
-    async def _read_on(self, entry: Entry, name: str, start: int) -> None:
+    async def _read_remaining_values(self, entry: Entry, name: str, start: int) -> None:
         """Fetch an attribute's remaining values from index `start` by range retrieval (MS-ADTS, 3.1.1.3.1.3.3)."""
         while start:
             found: list[Entry] = []
@@ -265,17 +265,17 @@ class Connection:
 
     async def _ask(self, request: bytes, answer: int) -> None:
         self._send(request)
-        async with _answer(self._seconds):
-            tag, content, _ = await self._receive()
+        async with _guard_response(self._seconds):
+            tag, content, _ = await self._receive_response()
             if tag != answer:
                 raise ValueError
-            _check(content)
+            _check_result(content)
 
     def _send(self, request: bytes, controls: bytes = b"") -> None:
         self._number += 1
         self._transport.write(element(SEQUENCE, integer(self._number), request, controls))
 
-    async def _receive(self) -> tuple[int, bytes, bytes]:
+    async def _receive_response(self) -> tuple[int, bytes, bytes]:
         """Return the tag, content and controls of the next response to the latest request."""
         (_, number), (tag, content), *more = elements(await self._wire.message())
         if int.from_bytes(number) != self._number:  # 0 is a notice of disconnection
@@ -284,7 +284,7 @@ class Connection:
 
 
 @asynccontextmanager
-async def _answer(seconds: float) -> AsyncIterator[None]:
+async def _guard_response(seconds: float) -> AsyncIterator[None]:
     """Apply the response timeout, and translate timeouts and parsing errors into DirectoryFailed."""
     try:
         async with asyncio.timeout(seconds or None):
@@ -295,7 +295,7 @@ async def _answer(seconds: float) -> AsyncIterator[None]:
         raise DirectoryFailed("the directory does not speak LDAP") from None
 
 
-def _check(result: bytes) -> None:
+def _check_result(result: bytes) -> None:
     """Raise DirectoryRefused unless the result code is success."""
     kind, code = elements(result)[0]
     if kind != ENUMERATED or not code:
@@ -304,7 +304,7 @@ def _check(result: bytes) -> None:
         raise DirectoryRefused(int.from_bytes(code))
 
 
-def _entry(content: bytes) -> Entry:
+def _parse_entry(content: bytes) -> Entry:
     (_, dn), (_, attributes) = elements(content)
     found: dict[str, list[bytes]] = {}
     more: dict[str, int] = {}
@@ -319,7 +319,7 @@ def _entry(content: bytes) -> Entry:
     return Entry(dn.decode("utf-8", "replace"), found, more)
 
 
-def _next_page(controls: bytes) -> bytes:
+def _parse_page_cookie(controls: bytes) -> bytes:
     for _, control in elements(controls):
         (_, name), *_, (_, value) = elements(control)
         if name == _PAGES:

@@ -49,22 +49,22 @@ class Directory:
             raise Unavailable("too many logins are waiting for the directory; try again later")
         self._busy += 1
         try:
-            kept = None if is_change else self._take()
+            kept = None if is_change else self._pop_idle_connection()
             if kept is not None:
                 try:
-                    return await self._use(kept, work)
+                    return await self._run_on_connection(kept, work)
                 except DirectoryGone:
                     pass
-            return await self._use(await self._open(), work)
+            return await self._run_on_connection(await self._open(), work)
         finally:
             self._busy -= 1
 
     def close(self) -> None:
         """Close all idle connections."""
-        while (connection := self._take()) is not None:
+        while (connection := self._pop_idle_connection()) is not None:
             connection.close()
 
-    async def _use(self, connection: Connection, work: Callable[[Connection], Awaitable[T]]) -> T:
+    async def _run_on_connection(self, connection: Connection, work: Callable[[Connection], Awaitable[T]]) -> T:
         """Run `work`, and return the connection to the pool only if no response can still be in flight."""
         is_done = False
         try:
@@ -77,11 +77,13 @@ class Directory:
             return result
         finally:
             if is_done and connection.is_open and len(self._idle) < IDLE_MAX:
-                self._idle[connection] = asyncio.get_running_loop().call_later(IDLE_SECONDS_MAX, self._end, connection)
+                self._idle[connection] = asyncio.get_running_loop().call_later(
+                    IDLE_SECONDS_MAX, self._close_idle_connection, connection
+                )
             else:
                 connection.close()
 
-    def _take(self) -> Connection | None:
+    def _pop_idle_connection(self) -> Connection | None:
         """Remove and return the most recently used idle connection."""
         if not self._idle:
             return None
@@ -89,7 +91,7 @@ class Directory:
         timer.cancel()
         return connection
 
-    def _end(self, connection: Connection) -> None:
+    def _close_idle_connection(self, connection: Connection) -> None:
         del self._idle[connection]
         connection.close()
 
@@ -98,19 +100,19 @@ class Directory:
         for address in self._addresses:
             try:
                 async with asyncio.timeout(self.settings.connection_timeout or None):
-                    return await self._connect(address)
+                    return await self._connect_to_server(address)
             except (OSError, UnicodeError, DirectoryFailed) as error:  # UnicodeError: an invalid host name
-                reasons.append(f'error connecting to host "{address.url}": {_reason(error)}')
+                reasons.append(f'error connecting to host "{address.url}": {_describe_error(error)}')
         raise Unreachable("; ".join(reasons))
 
-    async def _connect(self, address: Address) -> Connection:
+    async def _connect_to_server(self, address: Address) -> Connection:
         settings = self.settings
         tls = self._tls if address.has_tls or settings.starttls else None
         starts = not address.has_tls and settings.starttls
         return await Connection.open(address.host, address.port, tls, settings.request_timeout, starts_tls=starts)
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     if isinstance(error, TimeoutError):
         return "no answer in time"
     if isinstance(error, ssl.SSLCertVerificationError):

@@ -49,13 +49,13 @@ def encode(text: str) -> bytes:
     text = text.strip()
     if len(text) > FILTER_CHARACTERS_MAX:
         raise FilterInvalid(f"a search filter has at most {FILTER_CHARACTERS_MAX} characters")
-    made, end = _filter(text, 0, 0)
+    made, end = _parse_filter(text, 0, 0)
     if end != len(text):
         raise FilterInvalid("something follows the search filter")
     return made
 
 
-def _filter(text: str, at: int, depth: int) -> tuple[bytes, int]:
+def _parse_filter(text: str, at: int, depth: int) -> tuple[bytes, int]:
     """Parse the filter that starts at an offset, and return its encoding and its end offset."""
     if depth > DEPTH_MAX:
         raise FilterInvalid(f"a search filter is nested at most {DEPTH_MAX} deep")
@@ -64,38 +64,38 @@ def _filter(text: str, at: int, depth: int) -> tuple[bytes, int]:
     at += 1
     kind = text[at : at + 1]
     if kind == "!":
-        made, at = _filter(text, at + 1, depth + 1)
+        made, at = _parse_filter(text, at + 1, depth + 1)
         made = element(_NOT, made)
     elif kind in _SETS:
         parts: list[bytes] = []
         at += 1
         while text.startswith("(", at):
-            part, at = _filter(text, at, depth + 1)
+            part, at = _parse_filter(text, at, depth + 1)
             parts.append(part)
         made = element(_SETS[kind], *parts)
     else:
-        made, at = _item(text, at)
+        made, at = _parse_item(text, at)
     if not text.startswith(")", at):
         raise FilterInvalid("a parenthesis of the search filter is not closed")
     return made, at + 1
 
 
-def _item(text: str, at: int) -> tuple[bytes, int]:
+def _parse_item(text: str, at: int) -> tuple[bytes, int]:
     found = _ITEM.match(text, at)
     if found is None:
-        return _rule(text, at)
+        return _parse_extensible_match(text, at)
     name, comparison, value = element(OCTETS, found[1].encode()), found[2], found[3]
     if comparison != "=" or "*" not in value:
-        return element(_COMPARISONS[comparison], name, element(OCTETS, _bytes_of(value))), found.end()
+        return element(_COMPARISONS[comparison], name, element(OCTETS, _unescape_value(value))), found.end()
     if value == "*":
         return element(_PRESENT, found[1].encode()), found.end()
     first, *middle, last = value.split("*")
     parts = [(0x80, first), *((0x81, part) for part in middle), (0x82, last)]
-    made = [element(tag, _bytes_of(part)) for tag, part in parts if part]
+    made = [element(tag, _unescape_value(part)) for tag, part in parts if part]
     return element(_SUBSTRINGS, name, element(SEQUENCE, *made)), found.end()
 
 
-def _rule(text: str, at: int) -> tuple[bytes, int]:
+def _parse_extensible_match(text: str, at: int) -> tuple[bytes, int]:
     """Parse an extensible match, such as `(memberOf:1.2.840.113556.1.4.1941:=cn=...)`."""
     found = _RULE.match(text, at)
     if found is None or not (found[1] or found[3]):
@@ -103,13 +103,13 @@ def _rule(text: str, at: int) -> tuple[bytes, int]:
     made = [element(0x81, found[3].encode())] if found[3] else []
     if found[1]:
         made.append(element(0x82, found[1].encode()))
-    made.append(element(0x83, _bytes_of(found[4])))
+    made.append(element(0x83, _unescape_value(found[4])))
     if found[2]:
         made.append(b"\x84" + boolean(True)[1:])
     return element(_EXTENSIBLE, *made), found.end()
 
 
-def _bytes_of(value: str) -> bytes:
+def _unescape_value(value: str) -> bytes:
 
     def byte(escaped: re.Match[bytes]) -> bytes:
         if escaped[1] is None:

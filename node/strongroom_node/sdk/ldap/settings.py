@@ -112,7 +112,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def addresses(self) -> list[Address]:
         """Return the servers in the order in which to try them. Raises ValueError."""
-        found = [_address(text.strip()) for text in self.url.split(",") if text.strip()]
+        found = [_parse_address(text.strip()) for text in self.url.split(",") if text.strip()]
         if not 1 <= len(found) <= SERVERS_MAX:
             raise ValueError(f"'url' names one to {SERVERS_MAX} servers")
         return found
@@ -174,7 +174,7 @@ def fault_of_groupfilter(settings: Settings) -> str:
     return ""
 
 
-def _address(url: str) -> Address:
+def _parse_address(url: str) -> Address:
     parts = urlsplit(url)
     if parts.scheme not in _PORTS or not parts.hostname:
         raise ValueError("'url' is made of addresses like ldap://host:389 or ldaps://host")
