@@ -141,10 +141,10 @@ class Watchers:
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a write.
                     async with asyncio.timeout(_TICK_SECONDS):
                         await self._written.wait()
-                self._end_outdated(standing())
+                self._end_outdated_watches(standing())
                 if self._written.is_set():
                     self._written.clear()
-                    await asyncio.sleep(max(_PAUSE_SECONDS, _REST * await self._look_for_all()))
+                    await asyncio.sleep(max(_PAUSE_SECONDS, _REST * await self._check_all_watches()))
         finally:
             self.end(SEALED)
 
@@ -153,26 +153,26 @@ class Watchers:
         for one in self._waiting.values():
             one.settle(nothing(reason))
 
-    def _end_outdated(self, now: Standing) -> None:
+    def _end_outdated_watches(self, now: Standing) -> None:
         """End the watches that a change of cluster state invalidates, but not those registered after the change."""
         for one in self._waiting.values():
             if one.standing is not None and (reason := reason_to_end(one.standing, now)):
                 one.settle(nothing(reason))
 
-    async def _look_for_all(self) -> float:
+    async def _check_all_watches(self) -> float:
         """Check every watch, yielding to other requests between batches. Return the seconds spent checking."""
         spent, everybody = 0.0, list(self._waiting.values())
         for at in range(0, len(everybody), _LOOKS_PER_TURN):
             began = time.perf_counter()
             for one in everybody[at : at + _LOOKS_PER_TURN]:
                 if not one.answer.done():
-                    one.settle(_looked(one))
+                    one.settle(_check_watch(one))
             spent += time.perf_counter() - began
             await asyncio.sleep(0)
         return spent
 
 
-def _looked(one: Waiting) -> Answer | None:
+def _check_watch(one: Waiting) -> Answer | None:
     try:
         return one.look()
     except (RequestError, StorageError):
