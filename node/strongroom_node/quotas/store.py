@@ -41,7 +41,7 @@ class Route(Protocol):
         ...
 
 
-def _role_of(request: Request, route: Route | None) -> str:
+def _get_login_role(request: Request, route: Route | None) -> str:
     """Return a login's role as its auth method stores it, or "" for any other request."""
     declaration = request.declaration
     if route is None or route.type.role_of_login is None or declaration is None or not declaration.unauthenticated:
@@ -53,7 +53,7 @@ def _role_of(request: Request, route: Route | None) -> str:
         return ""  # the request will be rejected, but still counts
 
 
-def _decode(value: bytes) -> RateLimit:
+def _decode_rate_limit(value: bytes) -> RateLimit:
     return msgspec.msgpack.decode(value, type=RateLimit)
 
 
@@ -87,7 +87,7 @@ class QuotaStore:
         generation = self._barrier.generation("quota")
         if generation == self._generation:
             return
-        self._known = self._view.table("rate-limit/", _decode, self._known)
+        self._known = self._view.table("rate-limit/", _decode_rate_limit, self._known)
         self._rules = {name: entry.value for name, entry in self._known.items()}
         value = self._view.get("config")
         self._config = QuotaConfig() if value is None else msgspec.msgpack.decode(value, type=QuotaConfig)
@@ -122,7 +122,7 @@ class QuotaStore:
             if path
         ):
             return
-        rule = self._limits.closest(request.path, _role_of(request, route) if self._limits.has_roles else "")
+        rule = self._limits.closest(request.path, _get_login_role(request, route) if self._limits.has_roles else "")
         if rule is None:
             return
         verdict = self._buckets.take(rule, f"{self._known[rule.name].changed}/{request.remote_address}", self._now())
