@@ -19,10 +19,10 @@ class Background(Running):
 
     def start(self, name: str, loop: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run a loop until `stop`."""
-        self.begin(name, _supervised(name, loop))
+        self.begin(name, _supervise_loop(name, loop))
 
 
-async def _supervised(name: str, loop: Callable[[], Coroutine[Any, Any, None]]) -> None:
+async def _supervise_loop(name: str, loop: Callable[[], Coroutine[Any, Any, None]]) -> None:
     while True:
         try:
             await loop()

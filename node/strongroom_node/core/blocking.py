@@ -39,7 +39,7 @@ class Blocking:
 
     def __init__(self, name: str, threads: int, others: Callable[[], int] = int) -> None:
         """Create the pool. Threads start on demand."""
-        self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_stand_back)
+        self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_lower_priority)
         self._threads = self._free = threads
         self._turn = threading.Condition()
         self._others = others
@@ -53,7 +53,7 @@ class Blocking:
         if self._waiting >= WAITING_MAX:
             raise Unavailable("too many password checks and key generations are waiting; try again later")
         task = asyncio.current_task()
-        job = self._jobs[task] = self._pool.submit(self._in_turn, work, *args)
+        job = self._jobs[task] = self._pool.submit(self._run_in_slot, work, *args)
         self._waiting += 1
         try:
             return await asyncio.wrap_future(job)
@@ -65,10 +65,10 @@ class Blocking:
             del self._jobs[task]
             self._waiting -= 1
 
-    def _in_turn(self, work: Callable[..., T], *args: Any) -> T:
+    def _run_in_slot(self, work: Callable[..., T], *args: Any) -> T:
         """Run work on the current pool thread as soon as a CPU slot is free."""
         with self._turn:
-            self._turn.wait_for(lambda: self._free > self._kept_free())
+            self._turn.wait_for(lambda: self._free > self._count_reserved_threads())
             self._free -= 1
         try:
             return work(*args)
@@ -77,7 +77,7 @@ class Blocking:
                 self._free += 1
                 self._turn.notify()
 
-    def _kept_free(self) -> int:
+    def _count_reserved_threads(self) -> int:
         """Return how many threads stay idle, based on the recent request rate. The caller must hold `_turn`."""
         (then, before), now, answered = self._looked, time.monotonic(), self._others()
         if now - then >= _LOOK_SECONDS:
@@ -96,7 +96,7 @@ class Blocking:
         self._pool.shutdown(wait=False, cancel_futures=True)
 
 
-def _stand_back() -> None:
+def _lower_priority() -> None:
     """Lower this thread's priority. Linux tracks niceness per thread."""
     with suppress(OSError):
         os.nice(NICENESS)

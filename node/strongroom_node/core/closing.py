@@ -17,10 +17,10 @@ _log = structlog.get_logger("core")
 def close(engine: Engine, path: str, closing: Running) -> None:
     """Start closing the engine of the mount at `path`. Engines that do not override `close` need no task."""
     if type(engine).close is not Engine.close:
-        closing.begin(f"close {path}", _close(engine, path))
+        closing.begin(f"close {path}", _close_engine(engine, path))
 
 
-async def _close(engine: Engine, path: str) -> None:
+async def _close_engine(engine: Engine, path: str) -> None:
     try:
         async with asyncio.timeout(CLOSE_SECONDS_MAX):
             await engine.close()

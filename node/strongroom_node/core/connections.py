@@ -57,7 +57,7 @@ class OutsideSystem:
         now = self._now()
         seconds = self._reach.probe_at - now
         if seconds > 0:
-            self._refused()
+            self._count_rejection()
             raise SystemAway(f"{self._shown} cannot be reached ({self.error}), next try in {seconds:.0f} s")
         self._reach.probe_at = now + TRY_SECONDS
 
@@ -69,7 +69,7 @@ class OutsideSystem:
     def waiting(self) -> Iterator[None]:
         """Count and time a queued request. Raises Unavailable if the queue is full."""
         if self.requests_waiting >= WAITING_MAX:
-            self._refused()
+            self._count_rejection()
             raise Unavailable(f"{self._shown} has too much to do: {WAITING_MAX} requests wait for it")
         began = time.perf_counter()
         self.requests_waiting += 1
@@ -77,7 +77,7 @@ class OutsideSystem:
             yield
         finally:
             self.requests_waiting -= 1
-            self._metrics.summary("connections.wait", **self._labels).observe(_since(began))
+            self._metrics.summary("connections.wait", **self._labels).observe(_measure_elapsed_ms(began))
 
     @contextmanager
     def asking(self, operation: str) -> Iterator[None]:
@@ -86,31 +86,33 @@ class OutsideSystem:
         try:
             yield
         except (OSError, SystemAway) as error:
-            reason = _reason(error)
+            reason = _describe_error(error)
             self._reach.silent(self._now())
-            self._is("away", reason)
+            self._set_state("away", reason)
             raise SystemAway(f"{self._shown} cannot be reached ({reason})") from None
         except SystemRefused as error:
-            self._answered("refused", _reason(error))
+            self._answered("refused", _describe_error(error))
             raise
         except Exception:
             self._answered("ok")
             raise
         else:
-            self._answered("slow" if _since(began) > SLOW_SECONDS * _MILLISECONDS else "ok")
+            self._answered("slow" if _measure_elapsed_ms(began) > SLOW_SECONDS * _MILLISECONDS else "ok")
         finally:
-            self._metrics.summary("connections.change", operation=operation, **self._labels).observe(_since(began))
+            self._metrics.summary("connections.change", operation=operation, **self._labels).observe(
+                _measure_elapsed_ms(began)
+            )
 
     def _answered(self, state: str, error: str = "") -> None:
         self._reach.answered()
-        self._is(state, error)
+        self._set_state(state, error)
 
-    def _is(self, state: str, error: str) -> None:
+    def _set_state(self, state: str, error: str) -> None:
         if state != self.state:
             self.state, self.since = state, self._now()
         self.error = error
 
-    def _refused(self) -> None:
+    def _count_rejection(self) -> None:
         self._metrics.counter("connections.refused", **self._labels).add()
 
 
@@ -144,7 +146,7 @@ class Connections:
         found = [
             Configured(route.mount, name, self.of(route.mount, name))
             for route in router.all()
-            for name in _names(route)
+            for name in _list_system_names(route)
         ]
         self._known = {(each.mount.accessor, each.mount.path, each.name): each.system for each in found}
         return found
@@ -154,7 +156,7 @@ class Connections:
         self._known.clear()
 
 
-def _names(route: Route) -> tuple[str, ...]:
+def _list_system_names(route: Route) -> tuple[str, ...]:
     """Return a mount's system names, or none if its configuration is unreadable; its requests report that error."""
     try:
         return () if route.type.connections is None else tuple(route.type.connections(route.engine))
@@ -162,7 +164,7 @@ def _names(route: Route) -> tuple[str, ...]:
         return ()
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     """Describe why a call failed or was rejected."""
     if isinstance(error, TimeoutError) and not error.errno:
         return "no answer in time"
@@ -171,5 +173,5 @@ def _reason(error: Exception) -> str:
     return (getattr(error, "strerror", None) or str(error) or type(error).__name__)[:ERROR_CHARACTERS_MAX]
 
 
-def _since(began: float) -> float:
+def _measure_elapsed_ms(began: float) -> float:
     return (time.perf_counter() - began) * _MILLISECONDS

@@ -136,7 +136,7 @@ class Core:
             await self.cluster.joining.stop()
         await self.keeper.stop_opening()  # otherwise an unseal could restart background work
         await self.afterwards.stop()
-        await self._withdraw()
+        await self._stop_unsealed_work()
         await self.keeper.stop()
         await self.auditing.close()
         self.cluster.close()
@@ -156,16 +156,16 @@ class Core:
             self.background.start(name, loop)
         await self.activity.start()
         self.auditing.begin()
-        self.background.start("watch", partial(self.parts.watchers.run, self._standing))
+        self.background.start("watch", partial(self.parts.watchers.run, self._get_watch_state))
         for name, loop in self.host.companions.items():
             self.background.start(name, loop)
         _log.info("vault is unsealed")
 
     async def _on_sealing(self) -> None:
-        await self._withdraw()
+        await self._stop_unsealed_work()
         _log.info("vault is sealed")
 
-    async def _withdraw(self) -> None:
+    async def _stop_unsealed_work(self) -> None:
         """Leave the cluster, and stop all work that needs an unsealed barrier."""
         await self._stop_drill()
         await self.auditing.seal()
@@ -190,7 +190,7 @@ class Core:
         self.moves.warn_of_interrupted()
         self.active_since = self.now()
         self.duties.start("expiration", parts.expiration.run)
-        self.duties.start("maintenance", self._maintain)
+        self.duties.start("maintenance", self._maintain_keyring)
         self.duties.start("periodic", self.periodic.run)
         self.duties.start("seal", self.keeper.tend_when_elected)
         if self.drills is not None:
@@ -205,7 +205,7 @@ class Core:
         self.parts.router.forget()
         self.parts.connections.forget()
 
-    async def _maintain(self) -> None:
+    async def _maintain_keyring(self) -> None:
         while True:
             await self.parts.barrier.keyring.maintain()
             await asyncio.sleep(MAINTENANCE_SECONDS)
@@ -230,7 +230,7 @@ class Core:
 
     def locked_out(self) -> None:
         """Seal this node because the store now has different keys, then auto-unseal if the seal supports it."""
-        self.afterwards.start("opening", self._open_again)
+        self.afterwards.start("opening", self._seal_and_auto_unseal)
 
     def replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
@@ -238,7 +238,7 @@ class Core:
         self.parts.router.forget()
         self.activity.renew()
 
-    async def _open_again(self) -> None:
+    async def _seal_and_auto_unseal(self) -> None:
         try:
             await self.keeper.lock_out()
         except (SealConfigInvalid, UnwrapFailed, StoreDamaged) as error:
@@ -279,7 +279,7 @@ class Core:
 
     # --- failover
 
-    def _standing(self) -> Standing:
+    def _get_watch_state(self) -> Standing:
         return Standing(self.store.log.era, self.cluster.are_reads_failing)
 
     async def hand_over(self) -> bool:

@@ -11,15 +11,15 @@ from strongroom_node.sdk.response import Pieces
 from strongroom_node.telemetry.metrics import Metrics
 
 
-async def _nothing_to_reload(_subsystem: str) -> bool:
+async def _skip_reload(_subsystem: str) -> bool:
     return False
 
 
-def _no_log(_level: str, _format: str) -> Pieces:
+def _reject_follow_log(_level: str, _format: str) -> Pieces:
     raise Unavailable("this process has no log")
 
 
-def _keep_level(_level: str, _name: str) -> None:
+def _ignore_log_level(_level: str, _name: str) -> None:
     """Do nothing: a process without a log has no log levels."""
 
 
@@ -36,9 +36,9 @@ class Host:
     in_flight: Callable[[], dict[str, Any]] = dict
     """Returns the in-flight requests of the node's other processes."""
     log_levels: Callable[[], dict[str, str]] = dict
-    set_log_level: Callable[[str, str], None] = _keep_level
+    set_log_level: Callable[[str, str], None] = _ignore_log_level
     """Takes a level ("" for the configured one) and a logger name ("" for all loggers)."""
-    follow_log: Callable[[str, str], Pieces] = _no_log
+    follow_log: Callable[[str, str], Pieces] = _reject_follow_log
     """Takes the minimum level and the log format."""
-    reload: Callable[[str], Awaitable[bool]] = _nothing_to_reload
+    reload: Callable[[str], Awaitable[bool]] = _skip_reload
     """Reloads one part of the configuration, and returns whether that was possible."""

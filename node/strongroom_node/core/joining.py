@@ -83,7 +83,7 @@ class Joining:
         """Retry joining in the background until this node is a member."""
         asking = self._asking(targets, non_voter=non_voter)
         self._keeper.asks_to_join = True
-        self._background.start("joining", lambda: self._retry(asking))
+        self._background.start("joining", lambda: self._retry_join(asking))
 
     async def stop(self) -> None:
         """Stop retrying."""
@@ -98,7 +98,7 @@ class Joining:
         self._repeats.tell(_log.info, "invited", address=invitation.address, seal=invitation.seal_kind)
         await self._keeper.welcome(Newcomer(asking, invitation, self._store))
 
-    async def _retry(self, asking: Asking) -> None:
+    async def _retry_join(self, asking: Asking) -> None:
         while not self._keeper.is_initialized:
             try:
                 await self._ask(asking)

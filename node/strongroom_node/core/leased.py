@@ -21,24 +21,24 @@ class LeasedSecrets:
 
     async def revoke(self, lease: Lease) -> None:
         """Revoke a leased secret through its engine. Raises if that fails."""
-        found = self._secret_of(lease)
+        found = self._find_secret_type(lease)
         if found is not None and found[1].revoke is not None:
-            await found[1].revoke(found[0].engine, _request(Operation.REVOKE, found[0], lease))
+            await found[1].revoke(found[0].engine, _build_request(Operation.REVOKE, found[0], lease))
 
     async def revoke_together(self, leases: Sequence[Lease]) -> bool:
         """Revoke leases of one mount and kind as a batch. Return False if the engine has no batch revocation."""
-        found = self._secret_of(leases[0])
+        found = self._find_secret_type(leases[0])
         if found is None or found[1].revoke is None:
             return True
         route, secret = found
         if secret.revoke_together is None:
             return False
-        await secret.revoke_together(route.engine, [_request(Operation.REVOKE, route, lease) for lease in leases])
+        await secret.revoke_together(route.engine, [_build_request(Operation.REVOKE, route, lease) for lease in leases])
         return True
 
     def drop(self, tx: Transaction, leases: Sequence[Lease]) -> None:
         """Delete the secrets of leases of one mount and kind, if they are records of their engine."""
-        found = self._secret_of(leases[0])
+        found = self._find_secret_type(leases[0])
         if found is not None and found[1].drop is not None:
             own = tx.at(found[0].engine.view)
             for lease in leases:
@@ -46,19 +46,19 @@ class LeasedSecrets:
 
     async def renew(self, lease: Lease, increment: float) -> Response:
         """Renew a lease through its engine. Raises BadRequest if it is not renewable."""
-        found = self._secret_of(lease)
+        found = self._find_secret_type(lease)
         if found is None or found[1].renew is None:
             raise BadRequest("lease is not renewable")
         route = found[0]
-        request = _request(Operation.RENEW, route, lease)
+        request = _build_request(Operation.RENEW, route, lease)
         request.increment = increment
         return await found[1].renew(route.engine, request) or Response()
 
     async def prolong(self, lease: Lease, expire_time: float) -> None:
         """Have the engine set a lease's new expiry in the external system."""
-        found = self._secret_of(lease)
+        found = self._find_secret_type(lease)
         if found is not None and found[1].prolong is not None:
-            await found[1].prolong(found[0].engine, _request(Operation.RENEW, found[0], lease), expire_time)
+            await found[1].prolong(found[0].engine, _build_request(Operation.RENEW, found[0], lease), expire_time)
 
     async def run_task(self, accessor: str, kind: str, name: str) -> float | None:
         """Run an engine's task and return its next due time, or None. Raises SystemAway for a tainted mount."""
@@ -73,7 +73,7 @@ class LeasedSecrets:
             raise Internal(f'the engine at "{mount.path}" does not know tasks of type "{kind}"')
         return await task.run(route.engine, name)
 
-    def _secret_of(self, lease: Lease) -> tuple[Route, SecretType] | None:
+    def _find_secret_type(self, lease: Lease) -> tuple[Route, SecretType] | None:
         """Return the route and secret type of a lease, or None if its mount no longer exists."""
         mount = self._mounts.by_accessor(lease.mount_accessor)
         if mount is None:
@@ -86,5 +86,5 @@ class LeasedSecrets:
         return route, secret
 
 
-def _request(operation: Operation, route: Route, lease: Lease) -> Request:
+def _build_request(operation: Operation, route: Route, lease: Lease) -> Request:
     return Request(operation=operation, path=lease.path, mount=route.mount, secret_data=dict(lease.internal))

@@ -44,13 +44,13 @@ class Logins:
         login, mount = response.login, route.mount
         if not isinstance(login, Login):
             return
-        changes = self._changes(mount, login.records)
-        entity_id = await self._entity_of(login, route)
-        login = _placed(login, mount, request.remote_address)
-        enforcements = self._demanded(mount, entity_id)
+        changes = self._get_record_indexes(mount, login.records)
+        entity_id = await self._resolve_entity(login, route)
+        login = _bind_login(login, mount, request.remote_address)
+        enforcements = self._find_enforcements(mount, entity_id)
         if enforcements and not entity_id:
             raise PermissionDenied  # MFA cannot be verified without an entity
-        factors = _factors(request) if enforcements else {}
+        factors = _parse_mfa_headers(request) if enforcements else {}
         if enforcements and not factors:
             made = await self._pending.keep(
                 login,
@@ -66,10 +66,10 @@ class Logins:
             return
         if enforcements:
             try:
-                await self._require(enforcements, entity_id, factors, request.remote_address)
+                await self._require_mfa(enforcements, entity_id, factors, request.remote_address)
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
-            require_unchanged(changes, self._changes(mount, changes))
+            require_unchanged(changes, self._get_record_indexes(mount, changes))
         await self._issue(login, entity_id, mount, request.path, response)
 
     async def resume(self, login_id: str, factors: Factors) -> Response:
@@ -83,22 +83,22 @@ class Logins:
         if pending is None or mount is None:
             raise BadRequest("invalid request ID")
         entity_id = pending.entity_id
-        await self._require(self._demanded(mount, entity_id), entity_id, factors, pending.address)
+        await self._require_mfa(self._find_enforcements(mount, entity_id), entity_id, factors, pending.address)
         if await self._pending.take(login_id) is None:
             raise BadRequest("invalid request ID")
         if entity_id and not parts.identity.is_active(entity_id):
             raise PermissionDenied
-        require_unchanged(pending.changes, self._changes(mount, pending.changes))
+        require_unchanged(pending.changes, self._get_record_indexes(mount, pending.changes))
         response = Response()
         await self._issue(pending.login, entity_id, mount, pending.path, response)
         return response
 
-    def _changes(self, mount: Mount, records: Iterable[str]) -> dict[str, int]:
+    def _get_record_indexes(self, mount: Mount, records: Iterable[str]) -> dict[str, int]:
         """Return the log index of the last change to each of a mount's records; 0 for a missing record."""
         view = self._parts.barrier.view(mount.storage_prefix)
         return {key: view.index_of(key) for key in records}
 
-    async def _entity_of(self, login: Login, route: Route) -> str:
+    async def _resolve_entity(self, login: Login, route: Route) -> str:
         """Return the caller's entity ID, creating the entity if needed; "" without an alias.
 
         Raises PermissionDenied.
@@ -120,7 +120,7 @@ class Logins:
             raise PermissionDenied
         return entity_id
 
-    def _demanded(self, mount: Mount, entity_id: str) -> list[Enforcement]:
+    def _find_enforcements(self, mount: Mount, entity_id: str) -> list[Enforcement]:
         identity = self._parts.identity
         enforcements = identity.mfa.enforcements()
         if not enforcements:
@@ -131,7 +131,9 @@ class Logins:
         direct, inherited = identity.group_ids(entity.id)
         return demanded(enforcements, mount, (entity.id, *entity.merged, *direct, *inherited))
 
-    async def _require(self, enforcements: list[Enforcement], entity_id: str, factors: Factors, address: str) -> None:
+    async def _require_mfa(
+        self, enforcements: list[Enforcement], entity_id: str, factors: Factors, address: str
+    ) -> None:
         context = self._parts.identity.template_context(entity_id)
         if context is None:
             raise PermissionDenied
@@ -148,7 +150,7 @@ class Logins:
         response.warnings.extend(decided.warnings)
 
 
-def _placed(login: Login, mount: Mount, address: str) -> Login:
+def _bind_login(login: Login, mount: Mount, address: str) -> Login:
     """Prefix the login's display name with its mount, and bind the token to the address if configured.
 
     Unprintable characters are replaced: callers may choose their names, and engines pass them to external systems,
@@ -163,7 +165,7 @@ def _placed(login: Login, mount: Mount, address: str) -> Login:
     return replace(login, display_name=name, token=token)
 
 
-def _factors(request: Request) -> Factors:
+def _parse_mfa_headers(request: Request) -> Factors:
     headers: Any = request.headers
     values = headers.getall(_HEADER, []) if hasattr(headers, "getall") else [headers.get(_HEADER, "")]
     return from_headers(values)

@@ -67,7 +67,9 @@ class MountTable:
         """Return all mounts by path, as the same object until a mount changes. Auth paths start with `auth/`."""
         generation = self._barrier.generation("mounts")
         if generation != self._generation:
-            self._known = {folder: self._view.table(folder, _decode, known) for folder, known in self._known.items()}
+            self._known = {
+                folder: self._view.table(folder, _decode_mount, known) for folder, known in self._known.items()
+            }
             found = (entry.value for table in self._known.values() for entry in table.values())
             self._mounts = {mount.path: mount for mount in found}
             self._generation = generation
@@ -110,7 +112,7 @@ class MountTable:
         in use.
         """
         with self._view.transaction() as tx:
-            if tx.get_checked(_key(before), _decode) != before:
+            if tx.get_checked(_build_storage_key(before), _decode_mount) != before:
                 raise BadRequest(f'the mount "{before.path}" was changed meanwhile; look at it and try again')
             self._put(tx, after)
         await tx.commit()
@@ -119,23 +121,23 @@ class MountTable:
         """Write an entry, checking its path against both applied and in-flight mounts."""
         others: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
         for folder in _FOLDERS:
-            others |= {uuid: tx.get_checked(folder + uuid, _decode) for uuid in tx.unapplied(folder)}
+            others |= {uuid: tx.get_checked(folder + uuid, _decode_mount) for uuid in tx.unapplied(folder)}
         others.pop(mount.uuid, None)
-        _require_free(mount.path, (other.path for other in others.values() if other is not None))
-        tx.put(_key(mount), msgspec.msgpack.encode(mount))
+        _require_free_path(mount.path, (other.path for other in others.values() if other is not None))
+        tx.put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
 
     async def remove(self, mount: Mount) -> None:
         """Delete the entry of a mount whose storage and leases have already been removed."""
         with self._view.transaction() as tx:
-            tx.delete(_key(mount))
+            tx.delete(_build_storage_key(mount))
         await tx.commit()
 
     def check_free(self, path: str) -> None:
         """Raise BadRequest if a mount exists at, above or below `path`."""
-        _require_free(path, self.all())
+        _require_free_path(path, self.all())
 
 
-def _require_free(path: str, paths: Iterable[str]) -> None:
+def _require_free_path(path: str, paths: Iterable[str]) -> None:
     for taken in paths:
         if taken.startswith(path) or path.startswith(taken):
             raise BadRequest(f"path is already in use at {taken.removeprefix('auth/')}")
@@ -146,11 +148,11 @@ def no_route(path: str) -> NotFound:
     return NotFound(f'no handler for route "{path}". route entry not found.')
 
 
-def _key(mount: Mount) -> str:
+def _build_storage_key(mount: Mount) -> str:
     return f"{'auth' if mount.is_auth else 'mounts'}/{mount.uuid}"
 
 
-def _decode(value: bytes) -> Mount:
+def _decode_mount(value: bytes) -> Mount:
     return msgspec.msgpack.decode(value, type=Mount)
 
 

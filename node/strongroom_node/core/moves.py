@@ -38,7 +38,7 @@ class Moves:
     async def disable(self, mount: Mount) -> None:
         """Taint a mount, revoke its leases, and delete its data and its entry. Repeat the call after a failure."""
         parts = self._parts
-        tainted = await self._taint(mount)
+        tainted = await self._taint_mount(mount)
         await parts.leases.revoke_prefix(mount.path)
         if mount.is_auth:
             await parts.identity.forget_mount(mount.accessor)
@@ -59,9 +59,9 @@ class Moves:
         After a crash during the move, the mount stays tainted until the move is repeated.
         """
         parts = self._parts
-        tainted = await self._taint(mount)
+        tainted = await self._taint_mount(mount)
         info = {"source_mount": mount.path, "target_mount": target, "status": "in-progress"}
-        self._remember(migration, info)
+        self._record_status(migration, info)
         try:
             await parts.leases.revoke_prefix(mount.path)
             await parts.mounts.replace(tainted, msgspec.structs.replace(mount, path=target, tainted=False))
@@ -69,12 +69,12 @@ class Moves:
         except BaseException:
             with suppress(BadRequest):  # the move may have committed if only the wait was canceled
                 await parts.mounts.replace(tainted, mount)
-            self._remember(migration, {**info, "status": "failure"})
+            self._record_status(migration, {**info, "status": "failure"})
             raise
-        self._remember(migration, {**info, "status": "success"})
+        self._record_status(migration, {**info, "status": "success"})
         _log.info("mount moved", source=mount.path, target=target, migration_id=migration)
 
-    async def _taint(self, mount: Mount) -> Mount:
+    async def _taint_mount(self, mount: Mount) -> Mount:
         """Make the mount reject new requests, so that no lease is issued during the revocation."""
         tainted = msgspec.structs.replace(mount, tainted=True)
         await self._parts.mounts.replace(mount, tainted)
@@ -93,7 +93,7 @@ class Moves:
                     advice="disable or move it again",
                 )
 
-    def _remember(self, migration: str, info: dict[str, Any]) -> None:
+    def _record_status(self, migration: str, info: dict[str, Any]) -> None:
         self._statuses[migration] = info
         while len(self._statuses) > STATUSES_MAX:
             self._statuses.popitem(last=False)

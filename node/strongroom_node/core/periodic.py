@@ -44,10 +44,10 @@ class Periodic:
             for path in list(self._mounts.all()):
                 mount = self._mounts.all().get(path)  # reread, as earlier mounts may have taken long
                 if mount is not None and not mount.tainted:
-                    visit = visits.create_task(self._visit(mount), name=f"periodic {path}")
+                    visit = visits.create_task(self._run_mount_hook(mount), name=f"periodic {path}")
                     await asyncio.wait([visit], timeout=PATIENCE_SECONDS)
 
-    async def _visit(self, mount: Mount) -> None:
+    async def _run_mount_hook(self, mount: Mount) -> None:
         try:
             route = self._route_of(mount)
             if route.type.periodic is None:

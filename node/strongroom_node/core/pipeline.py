@@ -85,7 +85,7 @@ class Pipeline:
                     await self._count_use(request)
             parts.quotas.check(request, route)
             if parts.audit.is_enabled:
-                await parts.audit.request(request, acts=_acts(request, route))
+                await parts.audit.request(request, acts=_has_side_effects(request, route))
             response = await self._engine(request, route)
             if response is not None and route is not None and _is_unfinished(request, response):
                 response = await self._finish(request, route, response)
@@ -131,7 +131,7 @@ class Pipeline:
             entry = tokens.lookup(request.token) if request.token else None
             if entry is not None and address_in(request.remote_address, entry.bound_cidrs):
                 request.auth = entry
-                self._identity_of(request)
+                self._resolve_identity(request)
             return
         entry = tokens.lookup(request.token) if request.token else None
         if entry is None:
@@ -139,9 +139,9 @@ class Pipeline:
         if entry.bound_cidrs and not address_in(request.remote_address, entry.bound_cidrs):
             raise PermissionDenied
         request.auth = entry
-        self._identity_of(request)
+        self._resolve_identity(request)
 
-    def _identity_of(self, request: Request) -> None:
+    def _resolve_identity(self, request: Request) -> None:
         entry = request.auth
         if entry is None or not entry.entity_id:
             return
@@ -203,7 +203,7 @@ class Pipeline:
     # --- engine --------------------------------------------------------------------------------------
 
     async def _engine(self, request: Request, route: Route | None) -> Response | None:
-        route = self._still(request, route)
+        route = self._recheck_route(request, route)
         if request.operation is _HELP:
             return path_help(route.type, route.table, request)
         declaration = request.declaration
@@ -226,14 +226,14 @@ class Pipeline:
             return response
         return warn_of_ignored_fields(request, declaration, response)
 
-    def _still(self, request: Request, route: Route | None) -> Route:
+    def _recheck_route(self, request: Request, route: Route | None) -> Route:
         """Return the route, rechecked for a write, because a write to a replaced mount could be lost.
 
         Raises NotFound if the mount is gone, and BadRequest if its path table has changed.
         """
         if route is None or route.mount.tainted:
             raise no_route(request.path)
-        if request.operation in _ANSWERING or not _acts(request, route):
+        if request.operation in _ANSWERING or not _has_side_effects(request, route):
             return route
         now = self._parts.router.find(request.path)
         if now is route:
@@ -322,7 +322,7 @@ def _has_head(request: Request) -> bool:
     return request.declaration is not None and _HEAD in request.declaration.handlers
 
 
-def _acts(request: Request, route: Route | None) -> bool:
+def _has_side_effects(request: Request, route: Route | None) -> bool:
     """Return whether a request may have side effects: a write, or a secret created in an external system.
 
     Reads that change something are declared with `Where.ACTIVE`.

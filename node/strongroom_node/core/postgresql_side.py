@@ -97,31 +97,31 @@ class PostgresqlSide:
             keyring = store.barrier.keyring
             store.log.may_try = lambda: lock.is_held or not keyring.is_initialized  # init needs no lock
         store.log.after_apply(self._after_apply)
-        store.on_replaced.append(self._replaced)
+        store.on_replaced.append(self._on_state_replaced)
 
     # --- lifecycle
 
     async def found(self) -> None:
         """Acquire leadership so that keys can be written. Raises BadRequest if another node is initializing."""
-        self._compete()
-        await self._until(lambda: self.log.is_active)
+        self._compete_for_leadership()
+        await self._wait_until(lambda: self.log.is_active)
         if not self.log.is_active or self.store.barrier.keyring.is_initialized:
-            await self._stand_down()
+            await self._release_leadership()
             raise BadRequest("another node is being initialized, or was: look at its status")
         self._founding = asyncio.get_running_loop().call_later(FOUNDING_SECONDS_MAX, self._give_up_founding)
 
     def _give_up_founding(self) -> None:
         """Release leadership if the node is still sealed: a node without keys must not remain leader."""
         if self.store.barrier.is_sealed:
-            self._core.afterwards.start("founding", self._stand_down)
+            self._core.afterwards.start("founding", self._release_leadership)
 
-    def _compete(self) -> None:
+    def _compete_for_leadership(self) -> None:
         """Start competing for leadership."""
         if self._lock is not None:
             self._lock.start()
         self.log.enter()
 
-    async def _stand_down(self) -> None:
+    async def _release_leadership(self) -> None:
         """Release leadership and the lock."""
         await self.log.leave()
         if self._lock is not None:
@@ -136,10 +136,10 @@ class PostgresqlSide:
             self._certificate.renew()
         except OSError as error:
             raise Unavailable(f"the cluster address cannot be bound: {error.strerror}") from error
-        self._compete()
-        await self._until(lambda: self.log.leader is not None)
+        self._compete_for_leadership()
+        await self._wait_until(lambda: self.log.leader is not None)
 
-    async def _until(self, condition: Callable[[], bool]) -> None:
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + LEADER_SECONDS_MAX
         while not condition() and loop.time() < deadline:
@@ -149,7 +149,7 @@ class PostgresqlSide:
         """Stop participating in the cluster. The node continues to follow the database."""
         self.snapshots.stop()
         await self.restorer.stop()
-        await self._stand_down()
+        await self._release_leadership()
         await self.store.leave()
 
     def close(self) -> None:
@@ -202,11 +202,11 @@ class PostgresqlSide:
 
     def loops(self) -> Mapping[str, Loop]:
         """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
-        return {"cluster": self._keep_in_touch, "succession": self.succession.run, "readiness": self._readiness.run}
+        return {"cluster": self._send_echoes, "succession": self.succession.run, "readiness": self._readiness.run}
 
     def duties(self) -> Mapping[str, Loop]:
         """Return the loops that prune the roster, take automated snapshots, and raise the format after an upgrade."""
-        return {"roster": self._forget, "snapshots": self.auto_snapshots.run, "format": self._raise_format}
+        return {"roster": self._prune_roster, "snapshots": self.auto_snapshots.run, "format": self._raise_format}
 
     async def _raise_format(self) -> None:
         """Retry until all nodes are upgraded. A stopped node may return as an older version, so it blocks this."""
@@ -217,7 +217,7 @@ class PostgresqlSide:
                 _log.debug("format not raised", reason=str(error))
             await asyncio.sleep(FORMAT_INTERVAL_SECONDS)
 
-    async def _keep_in_touch(self) -> None:
+    async def _send_echoes(self) -> None:
         """Send periodic echoes to the active node, and keep this node's certificate current."""
         while True:
             try:
@@ -233,7 +233,7 @@ class PostgresqlSide:
                 _log.debug("no echo", error=type(error).__name__)
             await asyncio.sleep(ECHO_SECONDS)
 
-    async def _forget(self) -> None:
+    async def _prune_roster(self) -> None:
         began = time.monotonic()
         while True:
             await asyncio.sleep(FORGOTTEN_SECONDS / 10)
@@ -250,10 +250,12 @@ class PostgresqlSide:
         """Return each node's cluster address. The active node omits nodes without a recent echo."""
         told = self.roster.all()
         if self.log.is_active:
-            told = {node: record for node, record in told.items() if node == self.node_id or self._is_near(node)}
+            told = {
+                node: record for node, record in told.items() if node == self.node_id or self._has_recent_echo(node)
+            }
         return {node: record.cluster_address.removeprefix("https://") for node, record in told.items()}
 
-    def _is_near(self, node_id: str) -> bool:
+    def _has_recent_echo(self, node_id: str) -> bool:
         silence = self.roster.silence_seconds(node_id)
         return silence is not None and silence < 10 * ECHO_SECONDS
 
@@ -270,7 +272,7 @@ class PostgresqlSide:
             self._core.locked_out()  # auto-unseal after another node has initialized the cluster
         self._was_initialized = is_initialized
 
-    def _replaced(self) -> None:
+    def _on_state_replaced(self) -> None:
         """Handle a replacement of the full state, by a restored snapshot or by newer state from the database."""
         self._certificate.forget()
         self.succession.replaced()

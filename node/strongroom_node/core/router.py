@@ -84,7 +84,7 @@ class Router:
         """Return the route whose mount path is a prefix of `path`, or equals it without the trailing slash."""
         mounts = self._mounts.all()
         if mounts is not self._known:
-            self._follow(mounts)
+            self._sync_routes(mounts)
         at = path.find("/", 0, self._longest)
         while at >= 0:
             prefix = path[: at + 1]
@@ -151,7 +151,7 @@ class Router:
 
     def refresh(self) -> None:
         """Close the engines of changed or deleted mounts now, instead of at the next request."""
-        self._follow(self._mounts.all())
+        self._sync_routes(self._mounts.all())
 
     def forget(self) -> None:
         """Close every engine. Each is recreated on its next use."""
@@ -169,7 +169,7 @@ class Router:
         """Allow engines to be created again."""
         self._is_closed = False
 
-    def _follow(self, mounts: dict[str, Mount]) -> None:
+    def _sync_routes(self, mounts: dict[str, Mount]) -> None:
         for path, route in list(self._routes.items()):
             if mounts.get(path) != route.mount:
                 del self._routes[path]

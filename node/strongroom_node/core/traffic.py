@@ -45,14 +45,14 @@ class Traffic:
     async def handle(self, request: Request) -> Response | None:
         """Handle a client's request, either in the local pipeline or by forwarding it to the active node."""
         if self._gateway is None or self._parts.barrier.is_sealed:
-            return await self._counted(request, self._alone)
-        return await self._counted(request, self._gateway.handle)
+            return await self._track_request(request, self._handle_locally)
+        return await self._track_request(request, self._gateway.handle)
 
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRefused, without any effect, if this node is not active."""
         if self._gateway is None:
             raise ForwardRefused("this node has no cluster")
-        return await self._counted(request, self._gateway.handle_forwarded)
+        return await self._track_request(request, self._gateway.handle_forwarded)
 
     def in_flight(self) -> dict[str, Any]:
         """Return the in-flight requests by ID."""
@@ -67,7 +67,7 @@ class Traffic:
             for request_id, (started, request) in self._in_flight.items()
         } | self._elsewhere()
 
-    async def _alone(self, request: Request) -> Response | None:
+    async def _handle_locally(self, request: Request) -> Response | None:
         """Handle a request on this node, without the gateway."""
         changes = Changes(self._log.era)
         before = CURRENT.set(changes)
@@ -82,7 +82,7 @@ class Traffic:
             await changes.stand()
         return response
 
-    async def _counted(self, request: Request, work: Run) -> Response | None:
+    async def _track_request(self, request: Request, work: Run) -> Response | None:
         self._in_flight[request.id] = (self._parts.now(), request)
         started, response = time.perf_counter(), None
         try:

@@ -106,14 +106,14 @@ class Wrapping:
                 raise BadRequest("error validating wrapping token: could not decode token in request body")
             if not token:
                 raise BadRequest("error validating wrapping token: empty token in request body")
-            plain = self._plain(token)
+            plain = self._extract_token(token)
             request.data["token"] = plain
         else:
-            plain = request.token = self._plain(request.token)
-        if self._wrapping_entry(plain) is None:
+            plain = request.token = self._extract_token(request.token)
+        if self._lookup_wrapping_entry(plain) is None:
             raise BadRequest(INVALID)
 
-    def _wrapping_entry(self, token: str) -> TokenEntry | None:
+    def _lookup_wrapping_entry(self, token: str) -> TokenEntry | None:
         entry = self._tokens.lookup(token) if token else None
         return entry if entry is not None and entry.policies == (WRAPPING,) else None
 
@@ -130,18 +130,18 @@ class Wrapping:
         accessor = response.auth.accessor if response.auth is not None else response.accessor
         record = WrapRecord(now, ttl, request.path, accessor)
         is_jwt = request.wrap_format == "jwt" and request.path != "sys/wrapping/wrap"
-        key = await self._signing_key() if is_jwt else None
+        key = await self._ensure_signing_key() if is_jwt else None
         with self._tokens.view.transaction() as tx:
-            token, entry = self._keep(tx, record, body)
+            token, entry = self._store_response(tx, record, body)
         await tx.commit()
-        info = _info(token, entry, record)
+        info = _build_wrap_info(token, entry, record)
         if key is not None:
-            info.token = self._signed(key, token, entry, accessor)
+            info.token = self._sign_jwt(key, token, entry, accessor)
             if not self._api_address():
                 response.warn(NO_ADDRESS)
         return info
 
-    def _keep(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[str, TokenEntry]:
+    def _store_response(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[str, TokenEntry]:
         draft = TokenEntry(
             key="",
             policies=(WRAPPING,),
@@ -172,22 +172,22 @@ class Wrapping:
                 raise BadRequest(NOTHING_FOUND)
             return _KEPT.decode(kept).response.encode()
         with self._tokens.view.transaction() as tx:
-            _, body = self._take(tx, token)
+            _, body = self._consume_token(tx, token)
         await tx.commit()
         return body
 
     async def rewrap(self, token: str) -> Response:
         """Replace a wrapping token with a new one that has the same TTL and creation path. Raises BadRequest."""
         with self._tokens.view.transaction() as tx:
-            record, body = self._take(tx, token)
+            record, body = self._consume_token(tx, token)
             renewed = msgspec.structs.replace(record, creation_time=self._now())
-            new, entry = self._keep(tx, renewed, body)
+            new, entry = self._store_response(tx, renewed, body)
         await tx.commit()
-        return Response(wrap_info=_info(new, entry, renewed))
+        return Response(wrap_info=_build_wrap_info(new, entry, renewed))
 
     def lookup(self, token: str) -> WrapRecord:
         """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest."""
-        entry = self._wrapping_entry(self._plain(token))
+        entry = self._lookup_wrapping_entry(self._extract_token(token))
         if entry is None:
             raise BadRequest(INVALID)
         record = self._cubbyholes.get_checked(f"{entry.key}/wrapinfo", decode_record)
@@ -203,9 +203,9 @@ class Wrapping:
         is_same = not token or hmac.compare_digest(token.encode(), request.token.encode())
         return auth if is_same else None
 
-    def _take(self, tx: Transaction, token: str) -> tuple[WrapRecord, bytes]:
+    def _consume_token(self, tx: Transaction, token: str) -> tuple[WrapRecord, bytes]:
         """Read the wrapped response and delete its token."""
-        entry = self._wrapping_entry(self._plain(token))
+        entry = self._lookup_wrapping_entry(self._extract_token(token))
         if entry is None or not self._tokens.is_usable(tx, entry.key):
             raise BadRequest(INVALID)
         own = tx.at(self._cubbyholes)
@@ -219,10 +219,10 @@ class Wrapping:
 
     async def public_key(self) -> tuple[int, int]:
         """Return the P-521 coordinates of the public key for wrapping tokens in JWT format."""
-        numbers = (await self._signing_key()).public_key().public_numbers()
+        numbers = (await self._ensure_signing_key()).public_key().public_numbers()
         return numbers.x, numbers.y
 
-    async def _signing_key(self) -> ec.EllipticCurvePrivateKey:
+    async def _ensure_signing_key(self) -> ec.EllipticCurvePrivateKey:
         """Return the cluster's JWT signing key, generating it on first use."""
         known = self._core.get_checked(_KEY, decode_key)
         if known is not None:
@@ -236,7 +236,7 @@ class Wrapping:
         await tx.commit()
         return decode_key(packed)
 
-    def _signed(self, key: ec.EllipticCurvePrivateKey, token: str, entry: TokenEntry, accessor: str) -> str:
+    def _sign_jwt(self, key: ec.EllipticCurvePrivateKey, token: str, entry: TokenEntry, accessor: str) -> str:
         issued = int(entry.creation_time)
         claims = {
             "accessor": accessor or entry.accessor,
@@ -247,12 +247,12 @@ class Wrapping:
             "nbf": issued - _NOT_BEFORE_SECONDS,
             "type": "wrapping",
         }
-        message = f"{_JWT_HEAD}.{_unpadded(msgspec.json.encode(claims))}"
+        message = f"{_JWT_HEAD}.{_encode_base64url(msgspec.json.encode(claims))}"
         r, s = decode_dss_signature(key.sign(message.encode(), ec.ECDSA(hashes.SHA512())))
         size = _COORDINATE_BYTES
-        return f"{message}.{_unpadded(r.to_bytes(size, 'big') + s.to_bytes(size, 'big'))}"
+        return f"{message}.{_encode_base64url(r.to_bytes(size, 'big') + s.to_bytes(size, 'big'))}"
 
-    def _plain(self, token: str) -> str:
+    def _extract_token(self, token: str) -> str:
         """Return the token inside a JWT that this cluster signed, and any other input unchanged."""
         if token.count(".") != 2 or len(token) > _JWT_CHARACTERS_MAX:
             return token
@@ -262,13 +262,13 @@ class Wrapping:
         message, _, signature = token.rpartition(".")
         head, _, body = message.partition(".")
         try:
-            raw = _padded(signature)
+            raw = _decode_base64url(signature)
             # The claims are decoded only after the signature is verified.
             if len(raw) != 2 * _COORDINATE_BYTES or head != _JWT_HEAD:
                 return token
             r, s = int.from_bytes(raw[:_COORDINATE_BYTES], "big"), int.from_bytes(raw[_COORDINATE_BYTES:], "big")
             key.public_key().verify(encode_dss_signature(r, s), message.encode(), ec.ECDSA(hashes.SHA512()))
-            claims = msgspec.json.decode(_padded(body), type=dict)
+            claims = msgspec.json.decode(_decode_base64url(body), type=dict)
         except (ValueError, InvalidSignature, msgspec.MsgspecError):
             return token
         return str(claims["jti"]) if claims.get("type") == "wrapping" and isinstance(claims.get("jti"), str) else token
@@ -282,7 +282,7 @@ def decode_key(packed: bytes) -> ec.EllipticCurvePrivateKey:
     return key
 
 
-def _info(token: str, entry: TokenEntry, record: WrapRecord) -> WrapInfo:
+def _build_wrap_info(token: str, entry: TokenEntry, record: WrapRecord) -> WrapInfo:
     return WrapInfo(
         token=token,
         accessor=entry.accessor,
@@ -293,9 +293,9 @@ def _info(token: str, entry: TokenEntry, record: WrapRecord) -> WrapInfo:
     )
 
 
-def _unpadded(raw: bytes) -> str:
+def _encode_base64url(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).rstrip(b"=").decode()
 
 
-def _padded(text: str) -> bytes:
+def _decode_base64url(text: str) -> bytes:
     return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
