@@ -1,4 +1,4 @@
-"""Init, unseal, rekey, root generation and rotation: how the keys of a cluster are made, opened and replaced."""
+"""Init, unseal, rekey, root token generation and rotation: how a cluster's keys are created, used and replaced."""
 
 from strongroom_node.core.ceremonies.custody import NodeFacts
 from strongroom_node.core.ceremonies.keeper import Keeper

@@ -1,4 +1,4 @@
-"""What clients send to start and to advance ceremonies. Read as Go's JSON decoder would: null is "not given"."""
+"""Request bodies that start and advance ceremonies. As in Go's JSON decoder, null means "not provided"."""
 
 from typing import Any, TypeVar
 
@@ -10,7 +10,7 @@ B = TypeVar("B", bound=msgspec.Struct)
 
 
 class InitBody(msgspec.Struct):
-    """`sys/init`."""
+    """The body of `sys/init`."""
 
     secret_shares: int = 0
     secret_threshold: int = 0
@@ -22,19 +22,19 @@ class InitBody(msgspec.Struct):
 
 
 class UnsealBody(msgspec.Struct):
-    """`sys/unseal`."""
+    """The body of `sys/unseal`."""
 
     key: str = ""
     reset: bool = False
     migrate: bool = False
 
     def __repr__(self) -> str:
-        """Without what was sent."""
+        """Omit the key share."""
         return "<UnsealBody>"
 
 
 class RekeyBody(msgspec.Struct):
-    """`sys/rekey/init`."""
+    """The body of `sys/rekey/init`."""
 
     secret_shares: int = 0
     secret_threshold: int = 0
@@ -44,29 +44,29 @@ class RekeyBody(msgspec.Struct):
 
 
 class ShareBody(msgspec.Struct):
-    """One share for a ceremony with a nonce."""
+    """One key share and the nonce of its ceremony."""
 
     key: str = ""
     nonce: str = ""
 
     def __repr__(self) -> str:
-        """Without what was sent."""
+        """Omit the key share."""
         return "<ShareBody>"
 
 
 class RootBody(msgspec.Struct):
-    """`sys/generate-root/attempt`."""
+    """The body of `sys/generate-root/attempt`."""
 
     otp: str = ""
     pgp_key: str = ""
 
     def __repr__(self) -> str:
-        """Without what was sent."""
+        """Omit the one-time password."""
         return "<RootBody>"
 
 
 class JoinBody(msgspec.Struct):
-    """`sys/storage/raft/join`."""
+    """The body of `sys/storage/raft/join`."""
 
     leader_api_addr: str = ""
     leader_ca_cert: str = ""
@@ -80,12 +80,12 @@ class JoinBody(msgspec.Struct):
     non_voter: bool = False
 
     def __repr__(self) -> str:
-        """Without what was sent."""
+        """Omit the fields, which may include a private key."""
         return "<JoinBody>"
 
 
 def read_body(kind: type[B], body: object) -> B:
-    """`body` as a `kind`. Unknown fields are ignored, names match in any case. Raises BadRequest."""
+    """Convert `body` to `kind`. Unknown fields are ignored, and names are case-insensitive. Raises BadRequest."""
     if body is None:
         body = {}
     if not isinstance(body, dict):
@@ -94,5 +94,5 @@ def read_body(kind: type[B], body: object) -> B:
     try:
         return msgspec.convert(given, kind)
     except msgspec.ValidationError as error:
-        # msgspec tells types and field names, never values
+        # msgspec's messages contain types and field names, never values
         raise BadRequest(f"failed to decode JSON input: {error}") from None

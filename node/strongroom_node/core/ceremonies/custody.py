@@ -1,7 +1,7 @@
-"""The stored records that protect the root key, and the checks of who may use it.
+"""The stored records that protect the root key, and the checks that authorize its use.
 
-Chain: shares -> seal key -> root key -> keyring -> data. With a seal that opens by itself the shares make a
-recovery key instead: it opens nothing, but it is asked for before keys are replaced or a root token is made.
+Key hierarchy: key shares -> seal key -> root key -> keyring -> data. With auto-unseal, the shares combine to a recovery
+key instead. It decrypts nothing, but is required to replace keys or generate a root token.
 """
 
 import asyncio
@@ -32,10 +32,10 @@ RECOVERY_CONFIG_PATH: Final = "core/recovery-config"
 RECOVERY_KEY_PATH: Final = "core/recovery-key"
 RECOVERY_VERIFIER_PATH: Final = "core/recovery-key-verifier"
 JOIN_KEY_PATH: Final = "core/hsm/join-key"
-"""The key that nodes prove to hold when they join; its wrapped form is told to anybody (`cluster.joining`)."""
+"""The key that a joining node must prove it holds. Its wrapped form is public (`cluster.joining`)."""
 
-# What a wrapped key is for goes into the seal with it: otherwise who can write to the disk could put the wrapped
-# recovery key where the wrapped root key belongs, or the other way round.
+# A key's purpose is wrapped together with it. Otherwise an attacker with write access to the disk could swap the
+# wrapped recovery key and the wrapped root key.
 _ROOT: Final = b"root\x00"
 _RECOVERY: Final = b"recovery\x00"
 _JOIN: Final = b"join\x00"
@@ -45,9 +45,9 @@ NO_PLAN: Final = SharePlan(0, 0)
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """What the seal status tells of a node beside its seal. The cluster's name and id are known once unsealed.
+    """The node details in the seal status. The cluster's name and ID are known only while unsealed.
 
-    `is_removed`: it was a member of a cluster and is none any more, so that no key opens it.
+    `is_removed` means that the node was removed from its cluster, so no key can unseal it.
     """
 
     version: str
@@ -59,7 +59,7 @@ class NodeFacts:
 
 
 class Custody:
-    """The barrier, its seal, and one lock that every ceremony holds while it changes either."""
+    """The barrier, its seal, and the lock that every ceremony holds while it changes either."""
 
     def __init__(
         self,
@@ -68,19 +68,20 @@ class Custody:
         old_seal: Seal | None = None,
         entropy: Callable[[int], bytes] = random_bytes,
     ) -> None:
-        """`seal` is the configured one, `old_seal` the one that a migration leaves, if it is still configured."""
+        """Use `seal` as the configured seal. `old_seal` is the source of a migration, if it is still configured."""
         self.barrier = barrier
         self.seal = seal
         self.old_seal = old_seal
         self.entropy = entropy
-        self._under_old: bytes | None = None  # a stored root key that is known to be under `old_seal`
+        self._under_old: bytes | None = None  # a stored root key that is known to be wrapped by `old_seal`
         self._lock = asyncio.Lock()
         self._steps: set[asyncio.Future[Any]] = set()
 
     async def alone(self, step: Callable[[], Awaitable[T]]) -> T:
-        """Run one step of a ceremony, alone and to its end, even if who asked for it goes away meanwhile.
+        """Run one ceremony step under the lock and to completion, even if the caller is canceled.
 
-        A rekey that stopped between the commit and the new root key in memory would be lost at the next rotation.
+        A rekey that stopped after its commit but before updating the root key in memory would be lost at the next
+        rotation.
         """
         running = asyncio.ensure_future(self._locked(step))
         self._steps.add(running)
@@ -89,33 +90,34 @@ class Custody:
 
     @property
     def is_initialized(self) -> bool:
-        """Whether the cluster has keys."""
+        """Return whether the cluster has keys."""
         return self.barrier.keyring.is_initialized
 
     @property
     def guard(self) -> Seal:
-        """The seal that wrapped the stored keys: the configured one, or the one that a migration has yet to leave."""
+        """Return the seal that wrapped the stored keys: the configured one, or the source of a pending migration."""
         return self._guard() or self.seal
 
     async def find_guard(self) -> Seal:
-        """The guard, after asking the seal whether it opens the stored keys where their record does not tell.
+        """Return `guard`, first testing the configured seal if the stored seal type is ambiguous.
 
-        It does not if a migration stays within one kind. Raises SealUnavailable, SealRefused or StoreDamaged.
+        The type is ambiguous in a migration between two seals of the same type. Raises SealUnavailable, SealRefused or
+        StoreDamaged.
         """
         if self.old_seal is not None and self._stored_kind() == self.seal.kind == self.old_seal.kind:
             asked = self.barrier.get_plain(ROOT_KEY_PATH)
             try:
                 await self._open(ROOT_KEY_PATH, _ROOT, self.seal)
             except UnwrapFailed:
-                self._under_old = asked  # if it has been replaced meanwhile, this says nothing of what is there now
+                self._under_old = asked  # applies only while the stored record is still this one
         return self.guard
 
     def authority(self) -> SharePlan:
-        """The shares that unseal or authorize: the guard's, or the recovery key's if the guard opens by itself."""
+        """Return the share count and threshold of the unseal keys or, with auto-unseal, of the recovery keys."""
         return self._plan(RECOVERY_CONFIG_PATH if self.guard.stores_keys else SEAL_CONFIG_PATH)
 
     def check_kind(self) -> None:
-        """Raise SealConfigInvalid if the store was made with another kind of seal than any that is configured."""
+        """Raise SealConfigInvalid if the store's seal type matches no configured seal."""
         if self._guard() is None:
             stored = self._stored_kind()
             raise SealConfigInvalid(
@@ -124,7 +126,7 @@ class Custody:
             )
 
     def new_key(self) -> bytes:
-        """A fresh 32-byte key."""
+        """Generate a 32-byte key."""
         return self.entropy(KEY_BYTES)
 
     async def wrapped_root(self, root_key: bytes, unseal_key: bytes | None) -> dict[str, bytes]:
@@ -183,19 +185,19 @@ class Custody:
         self.seal, self.old_seal, self._under_old = seal, None, None
 
     def config_record(self, plan: SharePlan, kind: str) -> bytes:
-        """The stored form of a plan. Whoever changes it on disk gains nothing: too few shares make a wrong key."""
+        """Encode a share plan for storage. Tampering with it gains nothing: too few shares give a wrong key."""
         return codec.pack({"type": kind, "shares": plan.shares, "threshold": plan.threshold})
 
     async def open_root(self, unseal_key: bytes | None = None) -> bytes:
-        """The root key, by its guard. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreDamaged."""
+        """Unwrap the root key with `guard`. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreDamaged."""
         return await self._open(ROOT_KEY_PATH, _ROOT, _keyed(self.guard, unseal_key))
 
     async def open_join_key(self, blob: bytes, unseal_key: bytes | None = None) -> SecretBytes:
-        """The join key of a cluster with the same seal. Raises UnwrapFailed or SealUnavailable."""
+        """Unwrap the join key of a cluster that uses the same seal. Raises UnwrapFailed or SealUnavailable."""
         return SecretBytes(await _opened(blob, _JOIN, _keyed(self.seal, unseal_key)))
 
     def join_record(self) -> tuple[str, SharePlan, bytes]:
-        """Kind of the seal, its shares, and the wrapped join key, for a node that wants to join."""
+        """Return the seal type, the share plan and the wrapped join key, for a joining node."""
         blob = self.barrier.get_plain(JOIN_KEY_PATH)
         if blob is None:
             raise StoreDamaged(f"{JOIN_KEY_PATH} is missing: rekey, or restore a snapshot")
@@ -203,13 +205,14 @@ class Custody:
 
     @property
     def seal_records(self) -> tuple[bytes, ...]:
-        """Keys of the records that say how a store is sealed and opened."""
+        """Return the storage keys of the seal configuration and the wrapped root key."""
         return (SEAL_CONFIG_PATH.encode(), ROOT_KEY_PATH.encode())
 
     async def require_restorable(self, find: Callable[[bytes], bytes | None]) -> None:
-        """Raise BadRequest unless this seal could open a store with these records, as far as it can tell by itself.
+        """Raise BadRequest unless this seal could unseal a snapshot with these records, as far as it can check.
 
-        A store that no node can open would be the end of the cluster.
+        Restoring a snapshot that no node can unseal would destroy the cluster. Raises Unavailable if the seal is
+        unreachable.
         """
         config, wrapped = (find(path.encode()) for path in (SEAL_CONFIG_PATH, ROOT_KEY_PATH))
         if any(record is None or record[FLAGS_AT] != FLAGS_PLAIN for record in (config, wrapped)):
@@ -229,7 +232,7 @@ class Custody:
                 raise Unavailable(f"the seal does not answer, nothing has changed: {error}") from error
 
     async def authenticate(self, key: bytes) -> None:
-        """Raise UnwrapFailed unless `key`, joined from shares, is the one that has authority."""
+        """Raise UnwrapFailed unless `key`, combined from shares, is the unseal key or the recovery key in use."""
         if not self.guard.stores_keys:
             try:
                 root_key = await self.open_root(key)
@@ -286,14 +289,14 @@ class Custody:
     def _settle(self, step: asyncio.Future[Any]) -> None:
         self._steps.discard(step)
         if not step.cancelled():
-            step.exception()  # who asked has heard of it, or is gone
+            step.exception()  # mark as retrieved: the caller has seen it, or was canceled
 
     def _stored_kind(self) -> object:
-        """The kind of seal that the store says it is under; the configured one before init."""
+        """Return the seal type recorded in the store, or the configured type before init."""
         return self._config(SEAL_CONFIG_PATH).get("type", self.seal.kind)
 
     def _guard(self) -> Seal | None:
-        """None if the stored keys are under a kind of seal that is not configured. Shamir's needs no stanza."""
+        """Return the seal that wrapped the stored keys, or None if it is not configured. Shamir needs no stanza."""
         stored, old = self._stored_kind(), self.old_seal
         if old is not None and old.kind == stored and (stored != self.seal.kind or self._is_under_old()):
             return old
@@ -357,7 +360,7 @@ def _unpacked(record: bytes) -> dict[str, object]:
 
 
 async def _opened(blob: bytes, purpose: bytes, seal: Seal) -> bytes:
-    """A wrapped key of the right purpose. Raises UnwrapFailed or SealUnavailable."""
+    """Unwrap a key and verify its purpose. Raises UnwrapFailed or SealUnavailable."""
     with await seal.unwrap(blob) as opened:
         payload = opened.reveal()
     if not payload.startswith(purpose) or len(payload) != len(purpose) + KEY_BYTES:
@@ -366,15 +369,15 @@ async def _opened(blob: bytes, purpose: bytes, seal: Seal) -> bytes:
 
 
 def _keyed(seal: Seal, unseal_key: bytes | None) -> Seal:
-    """A Shamir seal that works; another one as it is."""
+    """Return a Shamir seal with its unseal key set, or any other seal unchanged."""
     return seal.keyed(unseal_key) if isinstance(seal, ShamirSeal) and unseal_key is not None else seal
 
 
 async def _wrap(seal: Seal, payload: bytes) -> bytes:
-    """What the seal makes of `payload`, proven to open again.
+    """Wrap `payload` with the seal, and verify that the result unwraps.
 
-    A service may let us encrypt and not decrypt. Whoever stored that would find out at the next start, and for ever.
-    Raises UnwrapFailed, SealUnavailable or SealRefused.
+    A KMS may permit encryption but not decryption. That would otherwise show only at the next start, when the key is
+    already lost. Raises UnwrapFailed, SealUnavailable or SealRefused.
     """
     blob = await seal.wrap(payload)
     with await seal.unwrap(blob) as opened:

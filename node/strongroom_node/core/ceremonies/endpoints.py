@@ -1,4 +1,4 @@
-"""Ceremonies by path: method and body to an answer.
+"""Dispatches ceremony requests by path and method.
 
 `http/local.py` calls this for init, unseal and seal status; the `sys/` engine calls it for the rest, with or without a
 token.
@@ -15,23 +15,23 @@ from strongroom_node.sdk.errors import BadRequest, Sealed, UnsupportedOperation
 from strongroom_storage.seal.shares import decode_share
 
 Answer = dict[str, Any] | None
-"""A JSON object, or None for an empty answer (204)."""
+"""A JSON object, or None for an empty response (204)."""
 
 
 class Asked(NamedTuple):
-    """What an endpoint is asked: a method, a body, and whether by somebody whose token lets them."""
+    """A ceremony request: its method, its body, and whether the caller's token authorizes it."""
 
     method: str
     body: object
     is_entitled: bool
 
     def __repr__(self) -> str:
-        """Without the body, which may hold a share."""
+        """Omit the body, which may hold a key share."""
         return f"<Asked {self.method}>"
 
 
 class MethodRefused(UnsupportedOperation):
-    """The path has other methods. The list of errors is empty, as in Vault."""
+    """The path does not support this method. The error list is empty, as in Vault."""
 
     def __init__(self, *verbs: str) -> None:
         super().__init__(verbs=verbs)
@@ -39,10 +39,11 @@ class MethodRefused(UnsupportedOperation):
 
 
 async def answer(keeper: Keeper, method: str, path: str, body: object = None, *, is_entitled: bool = False) -> Answer:
-    """The answer of one endpoint. `path` is below `/v1/` and in PATHS, `method` is in capitals, `body` decoded JSON.
+    """Handle a request. `path` is below `/v1/` and in PATHS, `method` is uppercase, and `body` is decoded JSON.
 
-    Raises request errors. No token is needed, because whoever makes a root token may have none. So anybody can read the
-    nonce and send made-up shares. Therefore only a caller who `is_entitled` can stop what such a caller began.
+    Raises RequestError. No token is required, because an operator who generates a root token may have none. Anyone can
+    therefore read the nonce and submit bogus shares. For that reason, a ceremony started by an authorized caller
+    (`is_entitled`) can be canceled only by an authorized caller.
     """
     if path not in LOCAL_PATHS and keeper.is_sealed:
         raise Sealed
@@ -153,7 +154,7 @@ _HANDLERS: Final[dict[str, Handler]] = {
 }
 
 PATHS: Final = frozenset(_HANDLERS)
-"""Every path that `answer` knows."""
+"""All paths that `answer` handles."""
 
 LOCAL_PATHS: Final = frozenset({"sys/init", "sys/unseal", "sys/seal-status"})
-"""Those that a sealed node answers, and that are never forwarded to the active node."""
+"""The paths that a sealed node serves, and that are never forwarded to the active node."""

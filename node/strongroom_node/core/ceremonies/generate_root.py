@@ -1,4 +1,4 @@
-"""`sys/generate-root`: a new root token for a quorum of share holders."""
+"""`sys/generate-root`: generates a root token when a threshold of key shares is submitted."""
 
 import base64
 from collections.abc import Awaitable, Callable
@@ -16,11 +16,11 @@ from strongroom_storage.seal.progress import RootGeneration, mask_token
 from strongroom_storage.seal.shares import check_share, join_key
 
 TOKEN_CHARACTERS: Final = 28
-"""A root token: "hvs." and 24 characters. A one-time password is exactly as long."""
+"""The length of a root token: "hvs." and 24 characters. A one-time password has the same length."""
 
 
 class GenerateRoot:
-    """At most one attempt at a time on this node."""
+    """Root token generation on this node, with at most one attempt at a time."""
 
     def __init__(
         self,
@@ -34,13 +34,13 @@ class GenerateRoot:
         self._attempt: RootGeneration | None = None
 
     def forget(self) -> None:
-        """Drop the attempt; wipes every share."""
+        """Drop the attempt and wipe its shares."""
         if self._attempt is not None:
             self._attempt.forget()
             self._attempt = None
 
     def status(self, otp: str = "") -> dict[str, Any]:
-        """How far it is; the one-time password is told once, to who began. Raises Sealed."""
+        """Return the attempt's progress. Only `start` passes `otp`, so it is revealed once. Raises Sealed."""
         self._require_open()
         attempt = self._attempt
         return {
@@ -57,9 +57,9 @@ class GenerateRoot:
         }
 
     async def start(self, body: RootBody, *, is_entitled: bool = False) -> dict[str, Any]:
-        """Begin; without a password or a PGP key a password is made and told in this answer only.
+        """Start an attempt. Without an OTP or a PGP key, generate an OTP and return it in this response only.
 
-        Raises BadRequest. Who shows a token (`is_entitled`) may replace what was begun without one.
+        Raises BadRequest. An authorized caller (`is_entitled`) may replace an attempt that was started without a token.
         """
         self._require_open()
         made = "" if body.otp or body.pgp_key else random_base62(TOKEN_CHARACTERS)
@@ -77,14 +77,15 @@ class GenerateRoot:
         return self.status(made)
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
-        """Drop the attempt, if there is one. Raises PermissionDenied if that takes a token."""
+        """Cancel the attempt, if any. Raises PermissionDenied if that requires a token and the caller has none."""
         self._require_open()
         await self._custody.alone(lambda: self._cancel(is_entitled=is_entitled))
 
     async def update(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
-        """Give one share. The last one answers with the token, masked or encrypted. Raises BadRequest.
+        """Submit one share. The last one returns the token, masked or encrypted. Raises BadRequest.
 
-        A wrong set begins again under the same nonce, from the shares that came with a token if there are too few.
+        After a wrong set of shares, collection restarts under the same nonce. Shares that were submitted with a token
+        are kept if they are fewer than the threshold.
         """
         return await self._custody.alone(lambda: self._update(share, nonce, is_entitled=is_entitled))
 
@@ -95,7 +96,7 @@ class GenerateRoot:
         self._attempt = attempt
 
     async def _cancel(self, *, is_entitled: bool) -> None:
-        require_entitled(self._attempt, is_entitled=is_entitled)  # here: another may have begun meanwhile
+        require_entitled(self._attempt, is_entitled=is_entitled)  # under the lock, as the attempt may have changed
         self.forget()
 
     async def _update(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
@@ -135,7 +136,7 @@ class GenerateRoot:
         }
 
     async def _encoded_token(self, attempt: RootGeneration) -> str:
-        """Make a root token. One that cannot be handed over is taken back: nobody would know that it lives."""
+        """Create and encode a root token. If encoding fails, revoke the token so that none is left untracked."""
         token = await self._make_token()
         try:
             with refusals():

@@ -1,4 +1,4 @@
-"""`sys/init`: the first keys of a cluster."""
+"""`sys/init`: generates the first keys of a cluster."""
 
 import base64
 from collections.abc import Sequence
@@ -37,7 +37,7 @@ _START_OVER: Final = (
 
 @dataclass(frozen=True, slots=True)
 class InitOrder:
-    """A checked request: one plan, for the seal's key or, if the seal opens by itself, for the recovery key."""
+    """A validated init request. `plan` applies to the unseal key or, with auto-unseal, to the recovery key."""
 
     plan: SharePlan
     recipients: tuple[Recipient, ...] = ()
@@ -47,7 +47,7 @@ class InitOrder:
 
 @dataclass(frozen=True, slots=True)
 class InitKeys:
-    """What init made. Shares are as they leave the node: encrypted if people gave their keys."""
+    """The keys that init generated. Shares are as returned to the client: encrypted if PGP keys were provided."""
 
     root_key: bytes = field(repr=False)
     shares: tuple[bytes, ...] = field(repr=False)
@@ -109,9 +109,9 @@ def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[
 
 
 async def make_keys(order: InitOrder, custody: Custody) -> InitKeys:
-    """Make the keys, store them in one commit, and hand out the shares. Call with the lock held.
+    """Generate the keys, store them in one commit, and return the shares. Call with the ceremony lock held.
 
-    Everything that can fail happens before the commit: a store with keys that nobody holds would be lost.
+    Everything that can fail happens before the commit: a store whose shares were never returned would be lost.
     """
     root_key = custody.new_key()
     held_key = custody.new_key()
@@ -133,7 +133,7 @@ async def make_keys(order: InitOrder, custody: Custody) -> InitKeys:
 
 
 def key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:
-    """Shares in both spellings under Vault's two names."""
+    """Return the shares in hex and in base64, under Vault's two field names."""
     return {
         name: [share.hex() for share in shares],
         f"{name}_base64": [base64.b64encode(share).decode() for share in shares],

@@ -1,4 +1,4 @@
-"""The keeper of the keys: one object through which a node is initialized, unsealed, sealed and rekeyed."""
+"""The `Keeper`: the single object through which a node is initialized, unsealed, sealed and rekeyed."""
 
 import asyncio
 import base64
@@ -32,14 +32,17 @@ from strongroom_storage.seal.shares import decode_share
 log = structlog.get_logger(__name__)
 
 JOINING_SECONDS_MAX = 30.0
-"""After the last share a new node waits for its cluster's data. That goes on, but clients give up after a minute."""
+"""How long the last unseal request waits for a joining node's data.
+
+The transfer continues afterwards, but clients time out after a minute.
+"""
 
 INVITING_SECONDS_MAX = 5.0
-"""A share may come before the first member has answered a new node. Two rounds of asking take this long."""
+"""How long a share waits for a joining node's invitation: enough for two join attempts."""
 
 
 async def _nothing(*_arguments: str) -> None:
-    """What is done when the core gave no callback."""
+    """Do nothing; the default for callbacks that the core does not provide."""
 
 
 def _no_facts() -> NodeFacts:
@@ -47,7 +50,7 @@ def _no_facts() -> NodeFacts:
 
 
 class Keeper:
-    """Transport-free: answers are Vault's JSON objects, refusals are request errors. All state is this node's."""
+    """The ceremonies of one node, independent of transport. Methods return Vault's JSON or raise RequestError."""
 
     def __init__(
         self,
@@ -65,15 +68,18 @@ class Keeper:
         peers: Callable[[], Mapping[str, Peer]] = dict,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Callbacks run with the keeper's lock held: they must not call it.
+        """Create the keeper. Callbacks run with its lock held, so they must not call it.
 
-        `on_unsealed` makes ready to serve, and makes what a new cluster lacks, over an open barrier; it runs after
-        every unsealing and once within init. `on_sealing` stops serving, also what `on_unsealed` began before it
-        failed; the barrier closes when it returns.
-        `before_init` makes the log take writes, where that takes a cluster. `succeed` is asked before a new root key is
-        in force, for what is replaced with it.
-        `make_root_token` stores and returns a root token, `discard_root_token` revokes one nobody could be given.
-        `old_seal` is the disabled one of the configuration, which a migration leaves. `peers` returns the other nodes.
+        `on_unsealed` prepares the node to serve and creates a new cluster's initial records. It runs with the barrier
+        unsealed, after every unseal and once during init. `on_sealing` stops serving, including anything that a failed
+        `on_unsealed` started; the barrier is sealed when it returns.
+
+        `before_init` makes the log accept writes, if that requires a cluster. `succeed` is called before a new root key
+        takes effect, and returns the records to replace with it.
+
+        `make_root_token` stores and returns a root token, and `discard_root_token` revokes one that could not be
+        delivered. `old_seal` is the configuration's disabled seal, the source of a migration. `peers` returns the other
+        nodes.
         """
         self.custody = Custody(barrier, seal, old_seal)
         self._barrier = barrier
@@ -86,12 +92,12 @@ class Keeper:
         self._migration = Migration(self.custody)
         self._unsealing = Unsealing(self.custody, self._migration)
         self.asks_to_join = False
-        """Whether this node asks members of a cluster to invite it."""
+        """Whether this node is trying to join a cluster."""
         self._has_seal = asyncio.Event()
-        """Set once it is known which shares are asked for: this node was invited or initialized."""
-        self._seals_work = Background()  # as long as the node runs
-        self._staging = Background()  # likewise, but it outlives a change of the seal
-        self._watching = Background()  # as long as it is open
+        """Set once the required shares are known, because this node was invited or initialized."""
+        self._seals_work = Background()  # runs until the node stops or the seal changes
+        self._staging = Background()  # runs until the node stops
+        self._watching = Background()  # runs while the node is unsealed
         self.watch = SealWatch(seal, self.tend, clock)
         self.opening = Opening(self.custody, self._open_by_itself, clock)
         self.rekey = Rekey(self.custody, succeed, is_recovery=False)
@@ -102,21 +108,21 @@ class Keeper:
 
     @property
     def is_initialized(self) -> bool:
-        """Whether the cluster has keys, be they here or where this node was invited to."""
+        """Return whether this node has keys, or has been invited to an initialized cluster."""
         return self.custody.is_initialized or self._unsealing.is_invited
 
     @property
     def is_sealed(self) -> bool:
-        """Whether the barrier is closed."""
+        """Return whether the barrier is sealed."""
         return self._barrier.is_sealed
 
     @property
     def has_recovery_keys(self) -> bool:
-        """Whether the seal opens by itself, so that operators hold recovery keys."""
+        """Return whether the seal is an auto-unseal seal, for which operators hold recovery keys."""
         return self.custody.seal.stores_keys
 
     async def start(self, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
-        """At the start of a node: open the barrier if the seal can, or go on trying while it is away.
+        """Auto-unseal at startup if the seal supports it, retrying in the background while it is unreachable.
 
         Raises what `Opening.start` raises.
         """
@@ -133,17 +139,16 @@ class Keeper:
 
     @property
     def seal_unreachable_seconds(self) -> float:
-        """For how long a seal that opens by itself has not been healthy, as far as is known; 0 if it is."""
+        """Return how long the auto-unseal seal has been known to be unhealthy; 0 if it is healthy."""
         trouble = self.opening.trouble
         if self.is_sealed and trouble is not None:
             return self._clock() - trouble.since
         return self.watch.unreachable_seconds
 
     async def tend(self) -> None:
-        """What an open node owes its seal: a migration begun here, and stored keys wrapped by its newest key.
+        """Commit a migration prepared on this node, and rewrap the stored keys with the seal's current key.
 
-        A node that is not active leaves both to the one that is, and is to be asked again when it becomes active.
-        Raises StorageError.
+        A standby leaves both to the active node, so call this again when it becomes active. Raises StorageError.
         """
         await self.custody.alone(self._tend)
 
@@ -155,11 +160,11 @@ class Keeper:
             log.warning("stored keys were not wrapped anew", kind=self.custody.seal.kind, reason=str(error))
 
     async def init(self, body: InitBody) -> dict[str, Any]:
-        """Make the first keys and a root token. With shares the node is sealed afterwards, as in Vault."""
+        """Generate the first keys and a root token. With a Shamir seal the node is then sealed, as in Vault."""
         return await self.custody.alone(lambda: self._init(body))
 
     async def unseal(self, body: UnsealBody) -> dict[str, Any]:
-        """Take one share, or begin again; the seal status. Raises BadRequest for shares that open nothing."""
+        """Submit one share or reset the progress, and return the seal status. Raises BadRequest for wrong shares."""
         if body.reset:
             if not self.is_sealed:
                 raise BadRequest("vault is unsealed")
@@ -182,38 +187,39 @@ class Keeper:
         return self.seal_status()
 
     async def welcome(self, newcomer: Newcomer) -> None:
-        """This node was invited into a cluster: with a seal that opens by itself it goes in, else it waits for shares.
+        """Accept an invitation to a cluster: join immediately with auto-unseal, or else wait for key shares.
 
-        Raises BadRequest if the cluster has another kind of seal, or will not have it; UnwrapFailed, SealUnavailable.
+        Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
+        SealUnavailable.
         """
         await self.custody.alone(lambda: self._welcome(newcomer))
 
     async def seal(self) -> None:
-        """Close the barrier and forget every key and ceremony. Sealing what is sealed is no error."""
+        """Seal the barrier and discard all keys and ceremonies. Does nothing if the node is already sealed."""
         await self.custody.alone(self._seal)
 
     async def stop_opening(self) -> None:
-        """Open the barrier no more without operators. If that is under way it is over when this returns."""
+        """Stop auto-unseal, and wait for an attempt in progress to finish."""
         await self.opening.stop()
         self._unsealing.give_up()
         await self.custody.alone(_nothing)
 
     async def lock_out(self) -> None:
-        """The store was replaced by one of other keys, and the barrier is closed already: end all that needs it.
+        """Finish sealing after the store was replaced by one with different keys. The barrier is already sealed.
 
-        A seal that opens by itself then opens the new store. Raises what `Opening.start` raises.
+        An auto-unseal seal then unseals the new store. Raises what `Opening.start` raises.
         """
         await self.custody.alone(self._close)
         await self.opening.start()
 
     async def stop(self) -> None:
-        """At the end of a node: as `seal`, but whatever the core does at its own end is left to it."""
+        """Seal at shutdown, without calling `on_sealing`: the core does its own cleanup."""
         await self.opening.stop()
         await self._staging.stop()
         await self.custody.alone(self._stop)
 
     def seal_status(self) -> dict[str, Any]:
-        """Vault's seal status; answers always."""
+        """Return Vault's seal status, which is available in every state."""
         facts = self._facts()
         status: dict[str, Any] = {
             "type": self.custody.seal.kind,
@@ -312,7 +318,7 @@ class Keeper:
         self._barrier.seal()
 
     async def _open(self, root_key: bytes) -> None:
-        """Open the barrier and make ready; closed again if that fails."""
+        """Unseal the barrier and prepare to serve. Seal it again if that fails."""
         try:
             self._barrier.unseal(root_key)
         except RootKeyInvalid as error:
@@ -321,7 +327,7 @@ class Keeper:
         try:
             await self._migration.commit()
             await self._on_unsealed()
-            await self._migration.commit()  # a node of a cluster can write from here on, if it is active
+            await self._migration.commit()  # a cluster node can write only now, if it is active
         except BaseException:
             await self._close()
             raise
@@ -345,7 +351,7 @@ class Keeper:
             self._barrier.seal()
 
     async def _rewrap(self) -> None:
-        """After a change of the seal's key: wrap the stored keys anew. A standby leaves that to the active node."""
+        """Rewrap the stored keys after the seal's key has rotated. A standby leaves this to the active node."""
         records = await self.custody.rewrapped()
         if records:
             try:

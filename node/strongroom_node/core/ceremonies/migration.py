@@ -1,8 +1,9 @@
-"""Seal migration: from the seal that encrypted the stored keys to the configured one.
+"""Seal migration: from the seal that wrapped the stored keys to the configured one.
 
-Whoever holds shares keeps them. The key that the shares make opens a Shamir seal, or proves authority beside a seal
-that opens by itself: the same key goes from one office to the other, so nothing has to be handed out.
-All records change in one commit. The root key stays, so that nodes that are open stay open.
+Key holders keep their shares. The combined key is the unseal key of a Shamir seal and the recovery key of an
+auto-unseal seal. It only changes roles, so no new shares have to be distributed.
+
+All records change in one commit. The root key does not change, so unsealed nodes stay unsealed.
 """
 
 from collections.abc import Mapping
@@ -21,7 +22,7 @@ log = structlog.get_logger(__name__)
 
 
 class Migration:
-    """What is under way on this node. Nothing in it is secret: prepared records are as they will be stored."""
+    """The migration in progress on this node. It holds no secrets: prepared records are already wrapped."""
 
     def __init__(self, custody: Custody) -> None:
         self._custody = custody
@@ -30,11 +31,11 @@ class Migration:
 
     @property
     def is_pending(self) -> bool:
-        """Whether the stored keys are still under another seal than the configured one."""
+        """Return whether the stored keys are still wrapped by a seal other than the configured one."""
         return self._custody.guard is not self._custody.seal
 
     async def admit(self, *, migrate: bool) -> bool:
-        """Whether a share is one towards a migration. Raises BadRequest, in Vault's words, if who gives it errs."""
+        """Return whether a share counts toward a migration. Raises Vault's BadRequest if `migrate` is wrong."""
         with refusals():
             self._custody.check_kind()
             await self._custody.find_guard()
@@ -44,12 +45,12 @@ class Migration:
             return True
         if migrate and self._custody.old_seal is None:
             raise BadRequest("can't perform a seal migration, no migration seal found")
-        return False  # what was to be migrated has been, perhaps by another node
+        return False  # the migration is already done, perhaps by another node
 
     async def prepare(self, root_key: bytes, held_key: bytes) -> None:
-        """Have the new seal wrap what it shall keep. `held_key` is what the old seal's shares were joined to.
+        """Wrap the keys with the new seal. `held_key` is the key combined from the old seal's shares.
 
-        Raises Unavailable or BadRequest, and then nothing has changed.
+        Raises Unavailable or BadRequest, in which case nothing has changed.
         """
         custody = self._custody
         with refusals("the new seal cannot keep the keys: "):
@@ -57,9 +58,9 @@ class Migration:
         self._records, self._replaces = records, custody.barrier.get_plain(ROOT_KEY_PATH)
 
     async def commit(self) -> None:
-        """Write what was prepared, if anything was. A node that may not write keeps it for when it may.
+        """Write the prepared records, if any. A standby keeps them until it can write.
 
-        Call with the barrier open: only then is the root key known to be the right one.
+        Call with the barrier unsealed: only then is the root key known to be correct.
         """
         custody = self._custody
         if self._records is None:
@@ -77,5 +78,5 @@ class Migration:
         log.info("seal migrated", before=before, after=custody.seal.kind)
 
     def forget(self) -> None:
-        """Drop what was prepared."""
+        """Drop the prepared records."""
         self._records = self._replaces = None

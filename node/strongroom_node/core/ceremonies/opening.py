@@ -1,7 +1,7 @@
-"""Unseals the barrier without operators, as soon as the seal's service answers.
+"""Auto-unseal: unseals the barrier without operators as soon as the seal's KMS is reachable.
 
-The first attempt belongs to the start of the node: a configuration that can never work ends it. After that one task
-goes on by itself, while the node already answers that it is sealed and why.
+The first attempt is part of startup, so a configuration that can never work stops the node. After that, a background
+task retries while the node reports that it is sealed and why.
 """
 
 import asyncio
@@ -21,14 +21,14 @@ from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapF
 from strongroom_storage.seal.protocol import Seal
 
 FIRST_SECONDS_MAX: Final = 5.0
-"""How long a start waits for the first attempt. A healthy service answers in milliseconds."""
+"""How long startup waits for the first attempt. A healthy KMS responds in milliseconds."""
 
 _RETRY_SECONDS_FIRST: Final = 1.0
 _RETRY_SECONDS_MAX: Final = 30.0
-"""A seal that is away is asked often at first, then about as often as an operator looks."""
+"""The backoff limit for an unreachable seal: about as often as an operator would check."""
 
 _LOOK_SECONDS: Final = 10.0
-"""While a seal migration is pending: how often to look whether another node has done it."""
+"""How often to check whether another node has completed a pending seal migration."""
 
 Pause = Callable[[float], Awaitable[None]]
 
@@ -37,19 +37,19 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """Why the barrier is not open yet. Times are those of the clock that came in."""
+    """Why auto-unseal has not succeeded yet. Times come from the injected clock."""
 
     reason: str
     since: float
     next_attempt: float
 
     def shown(self, now: float) -> dict[str, Any]:
-        """For the seal status, which anybody may ask for."""
+        """Return the fields for the seal status, which is unauthenticated."""
         return {"reason": self.reason, "retry_seconds": max(math.ceil(self.next_attempt - now), 0)}
 
 
 class Opening:
-    """One attempt after the other until the barrier is open, by this or by operators."""
+    """Retries auto-unseal until the barrier is unsealed, either by an attempt or by operators."""
 
     def __init__(
         self,
@@ -57,7 +57,10 @@ class Opening:
         open_barrier: Callable[[bytes], Awaitable[None]],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`open_barrier` takes the root key, and the ceremonies' lock; it does nothing if this is over meanwhile."""
+        """Prepare for auto-unseal.
+
+        `open_barrier` receives the root key and acquires the ceremony lock. It does nothing once `is_over` is set.
+        """
         self.trouble: Trouble | None = None
         self.is_over = False
         self._custody = custody
@@ -67,10 +70,10 @@ class Opening:
         self._told_pending: bool | None = None
 
     async def start(self, pause: Pause = asyncio.sleep) -> None:
-        """Try once; if the seal is away, go on in the background. Call it again when the store was initialized.
+        """Try once, then retry in the background if the seal is unreachable. Call it again after initialization.
 
-        Raises SealConfigInvalid if the store was made with another kind of seal, UnwrapFailed if this seal never
-        wrapped the stored key or what it wrapped does not open the store, and whatever making ready ends with.
+        Raises SealConfigInvalid if the store has a different seal type, UnwrapFailed if this seal did not wrap the
+        stored key or that key does not unseal the store, and any error from preparing the node to serve.
         """
         await self._background.stop()
         self.is_over = False
@@ -89,17 +92,17 @@ class Opening:
         self._background.start("opening", lambda: self._keep_trying(pause))
 
     def end(self) -> None:
-        """Somebody has opened the barrier: what is sealed after that stays sealed until operators open it."""
+        """Record that the barrier was unsealed. If it is sealed later, it stays sealed until operators unseal it."""
         self.is_over = True
         self.trouble = None
 
     async def stop(self) -> None:
-        """Give up."""
+        """Stop retrying."""
         self.end()
         await self._background.stop()
 
     async def _attempt(self) -> bool:
-        """Open the barrier if that can be done without operators; whether there is nothing left to do here."""
+        """Unseal the barrier if that is possible without operators. Return whether no retry is needed."""
         custody = self._custody
         custody.check_kind()
         if not custody.is_initialized or not custody.barrier.is_sealed:
@@ -110,7 +113,7 @@ class Opening:
             return False
         if not custody.seal.stores_keys:
             return True
-        # without the lock: operators need not wait for a service that does not answer
+        # The KMS call runs without the lock, so that operators are not blocked by an unresponsive KMS.
         await self._open_barrier(await custody.open_root())
         return True
 

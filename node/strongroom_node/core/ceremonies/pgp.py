@@ -1,4 +1,4 @@
-"""Shares and tokens encrypted to people: OpenPGP public keys in base64."""
+"""PGP encryption of key shares and root tokens, to OpenPGP public keys given in base64."""
 
 import asyncio
 import base64
@@ -9,28 +9,28 @@ from typing import Any, Final
 from strongroom_storage.seal.errors import PlanInvalid
 
 KEY_CHARACTERS_MAX: Final = 64 * 1024
-"""A key with a dozen signatures and a photograph is smaller; people with more can export a minimal one."""
+"""A key with a dozen signatures and a photo is smaller. The owner of a larger key can export a minimal one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Recipient:
-    """Someone who can read what is encrypted to them. The fingerprint is the primary key's, in hexadecimal."""
+    """A PGP recipient. The fingerprint is that of the primary key, in hexadecimal."""
 
     fingerprint: str
     _certificate: Any = field(repr=False)
 
     def encrypt(self, plaintext: bytes) -> bytes:
-        """A binary OpenPGP message."""
+        """Encrypt the plaintext as a binary OpenPGP message."""
         import pysequoia  # noqa: PLC0415  -- 3 MB that a node without PGP keys never loads
 
         return bytes(pysequoia.encrypt(plaintext, recipients=[self._certificate], armor=False))
 
 
 def read_recipient(text: str) -> Recipient:
-    """The person a base64 public key belongs to.
+    """Parse a base64 public key. Raises PlanInvalid.
 
-    Encrypts a trial message, so that a key that is expired, revoked or only for signing is refused before a ceremony
-    begins and not when the shares are there. Raises PlanInvalid.
+    It encrypts a test message, so that an expired, revoked or signing-only key is rejected before a ceremony starts and
+    not after the shares have been generated.
     """
     import pysequoia  # noqa: PLC0415  -- see Recipient.encrypt
 
@@ -50,9 +50,9 @@ def read_recipient(text: str) -> Recipient:
 
 
 async def read_recipients(keys: Sequence[str], shares: int) -> tuple[Recipient, ...]:
-    """One recipient a share, or none at all. Raises PlanInvalid.
+    """Parse one recipient per share, or none at all. Raises PlanInvalid.
 
-    Anybody may send 255 keys: others are served between one and the next.
+    An unauthenticated client may send 255 keys, so this yields to other requests after each one.
     """
     if keys and len(keys) != shares:
         raise PlanInvalid("count mismatch between number of provided PGP keys and number of shares")
@@ -64,7 +64,7 @@ async def read_recipients(keys: Sequence[str], shares: int) -> tuple[Recipient, 
 
 
 async def encrypt_shares(shares: Sequence[bytes], recipients: Sequence[Recipient]) -> list[bytes]:
-    """Each share, in hexadecimal, to its recipient; the shares themselves when there are no recipients."""
+    """Encrypt each hex-encoded share to its recipient. Without recipients, return the shares unchanged."""
     if not recipients:
         return list(shares)
     encrypted = []
@@ -75,5 +75,5 @@ async def encrypt_shares(shares: Sequence[bytes], recipients: Sequence[Recipient
 
 
 def _first_line(error: Exception) -> str:
-    """The library puts a stack trace behind the first line."""
+    """Return the first line of an error message; the library appends a stack trace."""
     return (str(error).splitlines() or [type(error).__name__])[0]

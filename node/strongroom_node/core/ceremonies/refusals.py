@@ -1,4 +1,4 @@
-"""The refusals of ceremonies, as errors of requests."""
+"""Translation of seal and barrier errors into request errors."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,9 +15,9 @@ from strongroom_storage.seal.errors import SealConfigInvalid, SealError, SealRef
 
 @contextmanager
 def refusals(prefix: str = "") -> Iterator[None]:
-    """Translate the storage layer's refusals at its border, with `prefix` before those that shares caused.
+    """Translate the storage layer's errors, adding `prefix` to those caused by key shares.
 
-    Wrong shares and wrong numbers are the caller's fault and answered as such (400), also where Vault says 500.
+    Wrong shares and wrong share counts are client errors and return 400, even where Vault returns 500.
     """
     try:
         yield

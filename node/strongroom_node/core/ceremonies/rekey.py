@@ -1,4 +1,4 @@
-"""`sys/rekey` and `sys/rekey-recovery-key`: new shares for the old ones, proven to have arrived if so wished."""
+"""`sys/rekey` and `sys/rekey-recovery-key`: replace the key shares, optionally verifying the new ones first."""
 
 import base64
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -17,25 +17,25 @@ from strongroom_storage.seal.progress import RekeyOrder, RekeyProgress, RootGene
 from strongroom_storage.seal.shares import SharePlan, check_share, join_key, split_key
 
 BACKUP_PREFIX: Final = "core/backup/"
-"""Behind the barrier: shares encrypted to people, for who lost the answer of a rekey."""
+"""PGP-encrypted shares, stored behind the barrier in case the response of a rekey is lost."""
 
 
 Succeed = Callable[[bytes], Awaitable[Mapping[str, bytes | None]]]
-"""Hands the next root key to the other members, and says what else is replaced in the same commit, by path.
+"""Sends the next root key to the other members, and returns other records to replace in the same commit, by path.
 
-Raises Unavailable, and then nothing is replaced.
+Raises Unavailable, in which case nothing is replaced.
 """
 
 
 async def nothing_more(_root_key: bytes) -> Mapping[str, bytes | None]:
-    """The answer of a node whose root key stands alone."""
+    """Return no extra records, for a root key on which nothing else depends."""
     return {}
 
 
 class Rekey:
-    """One kind of rekey on this node: of the unseal key (or root key) or of the recovery key.
+    """One type of rekey on this node: of the unseal key (and root key), or of the recovery key.
 
-    `succeed` is asked before a new root key is in force.
+    `succeed` is called before a new root key takes effect.
     """
 
     def __init__(self, custody: Custody, succeed: Succeed, *, is_recovery: bool) -> None:
@@ -46,13 +46,13 @@ class Rekey:
         self._backup = "recovery-keys" if is_recovery else "unseal-keys"
 
     def forget(self) -> None:
-        """Drop what is under way; wipes every share."""
+        """Drop the rekey in progress and wipe its shares."""
         if self._progress is not None:
             self._progress.forget()
             self._progress = None
 
     def status(self) -> dict[str, Any]:
-        """How far it is. Raises Sealed."""
+        """Return the progress of the rekey. Raises Sealed."""
         self._require_open()
         progress = self._progress
         order = RekeyOrder(NO_PLAN) if progress is None else progress.order
@@ -72,9 +72,9 @@ class Rekey:
         return status
 
     async def start(self, body: RekeyBody, *, is_entitled: bool = False) -> dict[str, Any]:
-        """Begin, and tell the nonce. Raises BadRequest, also while another is under way.
+        """Start a rekey and return its status with the nonce. Raises BadRequest, also if one is in progress.
 
-        Who shows a token (`is_entitled`) may replace what was begun without one.
+        An authorized caller (`is_entitled`) may replace a rekey that was started without a token.
         """
         self._require_open()
         if body.backup and not body.pgp_keys:
@@ -87,26 +87,28 @@ class Rekey:
         return self.status()
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
-        """Drop what is under way, if anything is. Raises PermissionDenied if that takes a token."""
+        """Cancel the rekey, if any. Raises PermissionDenied if that requires a token and the caller has none."""
         self._require_open()
         await self._custody.alone(lambda: self._cancel(is_entitled=is_entitled))
 
     async def update(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
-        """Give one old share. The last one makes the new key and answers with its shares.
+        """Submit one old share. The last one generates the new key and returns its shares.
 
-        Raises BadRequest; a wrong set begins again from the shares that came with a token, if there are too few.
+        Raises BadRequest. After a wrong set of shares, collection restarts. Shares that were submitted with a token are
+        kept if they are fewer than the threshold.
         """
         return await self._custody.alone(lambda: self._update(share, nonce, is_entitled=is_entitled))
 
     async def verify(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
-        """Give one new share. The last one puts the new key into effect. A wrong set begins again.
+        """Submit one new share. The last one puts the new key into effect. A wrong set restarts the verification.
 
-        It does so with a new nonce, unless the rekey was begun with a token: strangers could change it for ever.
+        The restart uses a new nonce, unless the rekey was started with a token: unauthenticated clients could otherwise
+        keep changing the nonce.
         """
         return await self._custody.alone(lambda: self._verify(share, nonce, is_entitled=is_entitled))
 
     def verification(self) -> dict[str, Any]:
-        """How far the verification is. Raises BadRequest if no rekey is under way."""
+        """Return the progress of the verification. Raises BadRequest if no rekey is in progress."""
         self._require_open()
         progress = self._progress
         if progress is None:
@@ -120,13 +122,13 @@ class Rekey:
         }
 
     async def restart_verification(self, *, is_entitled: bool = False) -> dict[str, Any]:
-        """Forget the new shares given so far; the answer has the new nonce. Raises as `cancel`."""
+        """Discard the new shares submitted so far, and return the status with a new nonce. Raises like `cancel`."""
         self._require_open()
         await self._custody.alone(lambda: self._restart(is_entitled=is_entitled))
         return self.verification()
 
     def backup(self) -> dict[str, Any]:
-        """The encrypted shares of the last rekey with a backup. Raises BadRequest if there are none."""
+        """Return the encrypted shares of the last rekey with a backup. Raises BadRequest if there are none."""
         with refusals():
             record = self._custody.barrier.view(BACKUP_PREFIX).get(self._backup)
         if record is None:
@@ -152,7 +154,7 @@ class Rekey:
         self._progress = progress
 
     async def _cancel(self, *, is_entitled: bool) -> None:
-        require_entitled(self._progress, is_entitled=is_entitled)  # here: another may have begun meanwhile
+        require_entitled(self._progress, is_entitled=is_entitled)  # under the lock, as the rekey may have changed
         self.forget()
 
     async def _restart(self, *, is_entitled: bool) -> None:
@@ -199,7 +201,7 @@ class Rekey:
         plan = SharePlan(body.secret_shares, body.secret_threshold)
         with refusals():
             if self._custody.seal.stores_keys and not self._is_recovery:
-                # the new root key goes to the seal and to nobody else
+                # the new root key goes only to the seal, so there are no shares
                 plan = SharePlan(1, 1)
                 if body.pgp_keys:
                     raise PlanInvalid("PGP key encryption not supported when using stored keys")
@@ -217,7 +219,7 @@ class Rekey:
         return RekeyOrder(plan, tuple(body.pgp_keys), fingerprints, body.backup, body.require_verification)
 
     async def _authenticate(self, shares: Sequence[bytes], threshold: int) -> None:
-        """Raise BadRequest unless the shares make the key that has authority."""
+        """Raise BadRequest unless the shares combine to the current unseal or recovery key."""
         custody = self._custody
         with refusals(f"failed to compute {'recovery' if self._is_recovery else 'root'} key: "):
             key = join_key(shares, threshold)
@@ -226,7 +228,7 @@ class Rekey:
             await custody.authenticate(key)
 
     async def _replace(self, progress: RekeyProgress) -> dict[str, Any]:
-        """The old shares were right: make the new key and either put it into effect or await its verification."""
+        """Generate the new key after authentication, and either put it into effect or await its verification."""
         custody, order = self._custody, progress.order
         new_key = custody.new_key()
         hands_out = self._is_recovery or not custody.seal.stores_keys
@@ -252,9 +254,9 @@ class Rekey:
         return answer
 
     async def _perform(self, new_key: bytes, plan: SharePlan) -> None:
-        """Put the new key into effect: one commit, after which only the new shares work."""
+        """Put the new key into effect in one commit, after which only the new shares work."""
         custody = self._custody
-        if custody.guard is not custody.seal:  # the new keys would be wrapped by a seal that the store is not under
+        if custody.guard is not custody.seal:  # the new keys would be wrapped by the wrong seal
             raise BadRequest("the active node is configured with another seal than the stored keys are under")
         with refusals():
             if self._is_recovery:
@@ -285,18 +287,18 @@ class Rekey:
 
 
 def require_replaceable(under_way: RekeyProgress | RootGeneration | None, name: str, *, is_entitled: bool) -> None:
-    """Raise BadRequest while a ceremony is under way that the one who begins another may not replace."""
+    """Raise BadRequest if a ceremony is in progress that this caller may not replace."""
     if under_way is not None and (under_way.is_guarded or not is_entitled):
         raise BadRequest(f"{name} already in progress")
 
 
 def require_entitled(under_way: RekeyProgress | RootGeneration | None, *, is_entitled: bool) -> None:
-    """Raise PermissionDenied where a stranger would end what was begun with a token."""
+    """Raise PermissionDenied if an unauthorized caller tries to cancel a ceremony that was started with a token."""
     if under_way is not None and under_way.is_guarded and not is_entitled:
         raise PermissionDenied("this was begun with a token, and takes a token to be ended")
 
 
 def _begin_again(progress: RekeyProgress) -> None:
-    """A set of new shares was wrong."""
+    """Restart the verification with a new nonce after wrong shares, unless the rekey was started with a token."""
     if not progress.is_guarded:
         progress.restart_verification(random_uuid())

@@ -18,7 +18,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def key_status(barrier: Barrier) -> dict[str, Any]:
-    """The active key term, when it was installed, how many frames it sealed. Raises Sealed."""
+    """Return the active key term, its install time and its number of encryptions. Raises Sealed."""
     with refusals():
         status = barrier.keyring.status()
     installed = _EPOCH + timedelta(microseconds=round(status.installed * 1_000_000))
@@ -30,13 +30,13 @@ def key_status(barrier: Barrier) -> dict[str, Any]:
 
 
 async def rotate(barrier: Barrier) -> int:
-    """Add a key term; its number. Raises Sealed."""
+    """Add a key term and return its number. Raises Sealed."""
     with refusals():
         return await barrier.keyring.rotate()
 
 
 def rotation_config(barrier: Barrier) -> dict[str, Any]:
-    """When the key rotates by itself. The interval is 0 or Go's text of a duration, as in Vault. Raises Sealed."""
+    """Return the auto-rotation settings. As in Vault, the interval is 0 or a Go duration string. Raises Sealed."""
     with refusals():
         rotation = barrier.keyring.rotation
     interval = rotation.interval_seconds
@@ -54,7 +54,7 @@ async def configure_rotation(
     interval: float | str | None = None,
     max_operations: int | None = None,
 ) -> None:
-    """Change what is given, keep the rest. `interval` is seconds or a duration's text. Raises BadRequest or Sealed."""
+    """Update the provided settings. `interval` is seconds or a duration string. Raises BadRequest or Sealed."""
     with refusals():
         now = barrier.keyring.rotation
     operations = now.operations_max if max_operations is None else max_operations

@@ -94,7 +94,7 @@ class SealChange:
         await self._custody.alone(step)
 
     async def update(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
-        """Take one share, and return the status with warnings. The last share changes the seal.
+        """Submit one share, and return the status with warnings. The last share changes the seal.
 
         Raises BadRequest or Unavailable; if that happens at the last share, all shares must be submitted again.
         """

@@ -1,6 +1,7 @@
 """Watches the health of an auto-unseal seal while the node is unsealed.
 
-The next start will need it: so its absence is told now, and stored keys under a key that has rotated are wrapped anew.
+The next start depends on the seal, so an outage is logged now. The stored keys are rewrapped after the seal's key has
+rotated.
 """
 
 import asyncio
@@ -15,13 +16,16 @@ from strongroom_storage.seal.protocol import Seal
 
 HEALTHY_SECONDS: Final = 600.0
 UNHEALTHY_SECONDS: Final = 60.0
-"""How long until the next look, as in Vault."""
+"""The intervals between health checks, as in Vault."""
 
 log = structlog.get_logger(__name__)
 
 
 class SealWatch:
-    """`tend` does what an open node owes its seal; it may raise StorageError, and is called again later."""
+    """Periodic health checks of a seal.
+
+    `tend` runs after each successful check, and is retried after a StorageError.
+    """
 
     def __init__(
         self, seal: Seal, tend: Callable[[], Awaitable[None]], clock: Callable[[], float] = time.monotonic
@@ -33,16 +37,16 @@ class SealWatch:
 
     @property
     def unreachable_seconds(self) -> float:
-        """For how long the seal has not been healthy; 0 if it is."""
+        """Return how long the seal has been unhealthy; 0 if it is healthy."""
         return 0.0 if self._away_since is None else self._clock() - self._away_since
 
     async def run(self, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
-        """Until cancelled."""
+        """Check the seal until canceled."""
         while True:
             await pause(await self.look())
 
     async def look(self) -> float:
-        """Look once; the seconds until the next look."""
+        """Check the seal once, and return the seconds until the next check."""
         health = await self._seal.health()
         if not health.is_healthy:
             if self._away_since is None:

@@ -37,7 +37,7 @@ class StagedSeal:
         self._changed.set()
 
     async def run(self) -> None:
-        """Keep the staged seal's credentials alive and try to adopt it, until cancelled."""
+        """Keep the staged seal's credentials alive and try to adopt it, until canceled."""
         tasks = Background()
         while True:
             self._changed.clear()
@@ -55,7 +55,7 @@ class StagedSeal:
         record = custody.barrier.get_plain(ROOT_KEY_PATH)
         if seal is None or record in (None, self._foreign_record):
             return
-        health = await seal.health()  # which also tells the seal its current key
+        health = await seal.health()  # also refreshes the seal's knowledge of its current key
         if not health.is_healthy:
             raise SealUnavailable(health.reason)
         is_current = await custody.is_wrapped_by(seal)

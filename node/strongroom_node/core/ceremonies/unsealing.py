@@ -1,4 +1,4 @@
-"""Unsealing with shares, also for a node that was invited into a cluster and has no keys yet."""
+"""Unsealing with key shares, including on an uninitialized node that has been invited to a cluster."""
 
 from typing import Any, Protocol
 
@@ -14,36 +14,36 @@ from strongroom_storage.seal.shares import SharePlan, check_belongs, check_share
 
 
 class Newcomer(Protocol):
-    """This node where it was invited and is no member yet."""
+    """This node's pending membership in a cluster that has invited it."""
 
     @property
     def seal_kind(self) -> str:
-        """The cluster's seal."""
+        """Return the cluster's seal type."""
         ...
 
     @property
     def plan(self) -> SharePlan:
-        """How many shares open it."""
+        """Return the cluster's share count and threshold."""
         ...
 
     @property
     def wrapped_join_key(self) -> bytes:
-        """What the seal is to open."""
+        """Return the wrapped join key, which the seal must unwrap."""
         ...
 
     async def enter(self, join_key: SecretBytes) -> None:
-        """Be let in; the cluster's keys are here when this returns. Raises BadRequest or Unavailable."""
+        """Join the cluster, and return once its keys are stored on this node. Raises BadRequest or Unavailable."""
         ...
 
     def give_up(self) -> None:
-        """Let `enter` end soon; it may be under way or not."""
+        """Make `enter` return soon. Safe to call whether or not it is running."""
         ...
 
 
 class Unsealing:
-    """Collects the shares that this node is given, until they open the root key.
+    """Collects the key shares submitted to this node until they unwrap the root key.
 
-    `take` and `welcome` are steps of a ceremony: call them with the lock held.
+    `take` and `welcome` are ceremony steps: call them with the ceremony lock held.
     """
 
     def __init__(self, custody: Custody, migration: Migration) -> None:
@@ -54,17 +54,17 @@ class Unsealing:
 
     @property
     def is_invited(self) -> bool:
-        """Whether the shares are those of a cluster that this node is to join."""
+        """Return whether the expected shares are those of a cluster that this node is joining."""
         return self._newcomer is not None
 
     def status(self) -> dict[str, Any]:
-        """How many shares are asked for and given, as the seal status has it."""
+        """Return the threshold, share count, progress and nonce for the seal status."""
         plan = self._plan()
         progress = self._progress
         return {"t": plan.threshold, "n": plan.shares, "progress": progress.count, "nonce": progress.nonce}
 
     async def take(self, share: bytes, *, migrate: bool) -> bytes | None:
-        """Take one share; the root key once there are enough. Raises BadRequest for shares that open nothing."""
+        """Submit one share, and return the root key at the threshold. Raises BadRequest for wrong shares."""
         custody = self._custody
         if not custody.is_initialized and self._newcomer is None:
             raise BadRequest("Vault is not initialized")
@@ -94,9 +94,10 @@ class Unsealing:
         return root_key
 
     async def welcome(self, newcomer: Newcomer) -> bytes | None:
-        """This node was invited: the cluster's root key if the seal opens by itself, else None until there are shares.
+        """Accept an invitation. With auto-unseal, join and return the root key; otherwise return None.
 
-        Raises BadRequest if the cluster has another kind of seal, or will not have it; UnwrapFailed, SealUnavailable.
+        Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
+        SealUnavailable.
         """
         custody = self._custody
         if custody.is_initialized:
@@ -117,20 +118,20 @@ class Unsealing:
         return await custody.open_root()
 
     def reset(self) -> None:
-        """Forget the shares given so far."""
+        """Discard the shares submitted so far."""
         self._progress.reset()
 
     def give_up(self) -> None:
-        """Wait no longer for the data of a cluster, which can take minutes, or for ever if no member is reached."""
+        """Stop waiting for the cluster's data, which can take minutes, or forever if no member is reachable."""
         if self._newcomer is not None:
             self._newcomer.give_up()
 
     async def _enter(self, newcomer: Newcomer, unseal_key: bytes | None) -> None:
-        """Join the cluster with what the seal opens. Raises UnwrapFailed for wrong shares."""
+        """Unwrap the join key and join the cluster. Raises UnwrapFailed for wrong shares."""
         await newcomer.enter(await self._custody.open_join_key(newcomer.wrapped_join_key, unseal_key))
         self._newcomer = None
 
     def _plan(self) -> SharePlan:
-        """The shares that are asked for: those of the cluster that this node was invited to, if it has no keys yet."""
+        """Return the share plan in use, which is the inviting cluster's while this node is uninitialized."""
         newcomer = self._newcomer
         return self._custody.authority() if self._custody.is_initialized or newcomer is None else newcomer.plan
