@@ -1,4 +1,4 @@
-"""Much work beside the requests, a little at a time: each request waits for one piece of it at most."""
+"""Pacing of background work in small slices, so that a request waits for at most one slice."""
 
 import asyncio
 import time
@@ -7,47 +7,48 @@ from typing import Final
 from strongroom_storage.transaction import Transaction
 
 TURN_SECONDS: Final = 0.002
-"""From one piece to the next. A piece takes up to half a millisecond, and so does applying what it has written."""
+"""The interval between slices. A slice takes up to half a millisecond, and so does applying its writes."""
 
 OPEN_MAX: Final = 16
-"""Transactions that are on their way at a time. The log takes 256 at once, and others write as well."""
+"""Maximum transactions in flight. The log accepts 256 at once, and has other writers too."""
 
 STEP_SECONDS: Final = 0.005
-"""For each time so long that a commit takes, one more transaction is on its way.
+"""One more transaction may be in flight for each multiple of this time that a commit takes.
 
-What is on its way together is applied together, and no request is answered meanwhile: on a fast disk one is best.
+Transactions in flight together are applied together, which blocks requests, so one is best on a fast disk.
 """
 
 
 class Turns:
-    """Says when the next piece of work may begin. All that goes on beside the requests shares one."""
+    """The pacer that decides when the next slice may start. All background lease work shares one."""
 
     def __init__(self) -> None:
         self._next_at = 0.0
         self._first = asyncio.Lock()
 
     async def next(self) -> None:
-        """Let others go first; who comes after a pause waits for nothing else."""
+        """Wait for the next slot. After an idle period, this only yields to the event loop."""
         async with self._first:
             await asyncio.sleep(max(0.0, self._next_at - asyncio.get_running_loop().time()))
             self.begin()
 
     def begin(self) -> None:
-        """Tell the others of a piece that waits for none of them."""
+        """Record a slice that starts without waiting, so that other slices are delayed."""
         self._next_at = max(self._next_at, asyncio.get_running_loop().time() + TURN_SECONDS)
 
 
 class Commits:
-    """Transactions whose commits are awaited later. Each sees what those before it wrote, and fails with them.
+    """Pipelined transactions whose commits are awaited later. Each sees the earlier ones' writes and fails with them.
 
-    The first one waits for no turn, as it is often all that a request wants: many requests would wait for each other.
+    The first one does not wait for a slot: it is often all that a request needs, and many requests would otherwise wait
+    for each other.
 
-    while more:
-        await commits.turn()
-        with view.transaction() as tx:
-            ...
-        commits.add(tx)
-    await commits.finish()
+        while more:
+            await commits.turn()
+            with view.transaction() as tx:
+                ...
+            commits.add(tx)
+        await commits.finish()
     """
 
     def __init__(self, turns: Turns) -> None:
@@ -57,13 +58,13 @@ class Commits:
         self._has_written = False
 
     def add(self, tx: Transaction) -> None:
-        """Take a transaction whose block has ended."""
+        """Add a transaction whose `with` block has exited."""
         self._has_written = tx.has_written
         if tx.has_written:
             self._open.append(tx)
 
     async def turn(self) -> None:
-        """Before each transaction: let others go first. Raises what a commit raises."""
+        """Yield to other work; call this before each transaction. Raises what a commit raises."""
         if len(self._open) >= self._room:
             began = time.perf_counter()
             await self.finish()
@@ -75,7 +76,7 @@ class Commits:
             await asyncio.sleep(0)
 
     async def finish(self) -> None:
-        """Wait until all is durable. Raises what a commit raises."""
+        """Wait until all transactions are durable. Raises what a commit raises."""
         done, self._open = self._open, []
         for tx in done:
             await tx.commit()

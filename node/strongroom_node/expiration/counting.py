@@ -1,4 +1,4 @@
-"""Going through the keys of a folder of any size, beside the requests."""
+"""Iteration over any number of keys under a prefix, without blocking requests."""
 
 import asyncio
 import time
@@ -8,16 +8,16 @@ from typing import Final
 from strongroom_storage.view import StorageView
 
 PAGE: Final = 128
-"""Keys that are read at a stretch: some 0.3 milliseconds, in which no request is answered."""
+"""Keys read without yielding, which blocks requests for about 0.3 milliseconds."""
 
 BACKGROUND: Final = 9.0
-"""How many times as long as a page took the next one waits, if nobody waits for the end."""
+"""The delay after each page of a background scan, as a multiple of the time that the page took."""
 AWAITED: Final = 0.0
-"""The same if somebody does: others have their turn between pages, and a million keys take two seconds of work."""
+"""The delay factor if a caller is waiting: the scan only yields between pages. A million keys take two seconds."""
 
 
 async def pages(view: StorageView, path: str, rest: float = BACKGROUND) -> AsyncIterator[list[str]]:
-    """The keys below a path in their order. `rest` is BACKGROUND or AWAITED."""
+    """Yield the keys below a path in sorted pages. `rest` is BACKGROUND or AWAITED."""
     after = ""
     while True:
         began = time.perf_counter()
@@ -31,7 +31,7 @@ async def pages(view: StorageView, path: str, rest: float = BACKGROUND) -> Async
 
 
 async def number_of(view: StorageView, path: str, rest: float = BACKGROUND) -> int:
-    """How many keys there are below a path."""
+    """Count the keys below a path."""
     total = 0
     async for keys in pages(view, path, rest):
         total += len(keys)

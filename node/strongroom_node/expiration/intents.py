@@ -1,7 +1,7 @@
-"""Intents in the lease store: a lease is decided and stored before the secret is made, and settled after.
+"""Intents in the lease store: a lease is computed and stored before its secret is created, and settled afterwards.
 
-An intent is a lease with `making`, at the place that the lease will have. So it stands in the index of what is due,
-goes with its token and its mount, and is removed as any lease is.
+An intent is a lease with `making` set, stored under the future lease's key. It is therefore in the due index, and is
+revoked like any lease, including together with its token or its mount.
 """
 
 from collections.abc import Awaitable, Callable
@@ -24,16 +24,16 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 INTENT_SECONDS: Final = 60.0
-"""When an intent is due. A request ends after 30 seconds, so nobody works on it any more."""
+"""The delay until an intent is due. Requests time out after 30 seconds, so none is still working on it by then."""
 
 IN_STORE: Final = Making()
-"""How secrets are made that are in the store themselves: with their lease."""
+"""The creation parameters of a secret that lives in the store and is written together with its lease."""
 
 LOST: Final = "the credentials were not made in time, or were revoked meanwhile; ask again"
 
 
 def owner_of(request: Request) -> TokenEntry:
-    """The token that will hold the lease. Raises PermissionDenied or BadRequest if it cannot hold one."""
+    """Return the token that will own the lease. Raises PermissionDenied or BadRequest if it cannot own one."""
     if request.auth is None:
         raise PermissionDenied
     if request.auth.num_uses == LAST_USE:
@@ -44,14 +44,14 @@ def owner_of(request: Request) -> TokenEntry:
 
 
 def decide_lease(request: Request, secret: Secret, limits: Limits, now: float) -> tuple[Lease, list[str]]:
-    """The lease that a secret will have, and warnings for the caller. `limits` are the mount's."""
+    """Compute a secret's lease and the warnings for the caller. `limits` are the mount's."""
     owner, mount = owner_of(request), request.mount
     if mount is None:
         raise Internal("a lease needs a mount")
     granted = grant(Wish(ttl=secret.ttl, max_ttl=secret.max_ttl), limits, now, now)
     ends, ttl, last_moment = granted.expire_time, granted.ttl, 0.0
     if owner.type == "batch":
-        # Nobody can revoke a batch token, so nothing it asked for may outlive it.
+        # A batch token cannot be revoked, so its leases must not outlive it.
         last_moment = owner.expire_time
         ends, ttl = min(ends, last_moment), min(ttl, last_moment - now)
     path = request.path.rstrip("/")
@@ -74,9 +74,9 @@ def decide_lease(request: Request, secret: Secret, limits: Limits, now: float) -
 
 
 class Intents:
-    """Decides leases before their secrets are made. `now` gives Unix seconds.
+    """Prepares leases before their secrets are created. `now` returns Unix seconds.
 
-    `require_active` raises NotActive unless it is certain that this node is the active one.
+    `require_active` raises NotActive unless this node is confirmed as the active node.
     """
 
     def __init__(
@@ -102,21 +102,21 @@ class Intents:
         making: Making = IN_STORE,
         system: str = "",
     ) -> "LeaseIntent":
-        """The lease of a secret that a request asks for; see `sdk/intents.py`. `limits` are the mount's.
+        """Prepare the lease of a requested secret; see `sdk/intents.py`. `limits` are the mount's.
 
-        `require_live` raises if the mount is about to go. Raises PermissionDenied or BadRequest for a token that can
-        hold no lease.
+        `require_live` raises if the mount is being disabled or moved. Raises PermissionDenied or BadRequest for a token
+        that cannot own a lease.
         """
         lease, warnings = decide_lease(request, secret, limits, self._now())
         own = self._barrier.view("" if request.mount is None else request.mount.storage_prefix)
         return LeaseIntent(self, replace(lease, system=system), making, secret, warnings, own, require_live)
 
     def is_stored(self, lease_id: str) -> bool:
-        """Whether there is a lease or an intent of this id."""
+        """Return whether a lease or an intent with this ID exists."""
         return bool(lease_id) and self.index.view.get("id/" + lease_id) is not None
 
     async def retry(self, accessor: str, system: str) -> None:
-        """Have irrevocable leases of a mount's system removed again."""
+        """Retry the revocation of the irrevocable leases of a mount's external system."""
         await self.index.retry_irrevocable(
             lambda lease: lease.mount_accessor == accessor and lease.system == system, self._now()
         )
@@ -135,7 +135,7 @@ class LeaseIntent:
         own: StorageView,
         require_live: Callable[[], object],
     ) -> None:
-        """Nothing is stored yet. `own` is the engine's view."""
+        """Create the intent without storing it. `own` is the engine's view."""
         self._intents = intents
         self._index = intents.index
         self._lease = lease
@@ -148,21 +148,21 @@ class LeaseIntent:
 
     @property
     def lease_id(self) -> str:
-        """The id of the lease."""
+        """Return the lease ID."""
         return self._lease.id
 
     @property
     def ttl(self) -> float:
-        """Seconds that the lease lasts."""
+        """Return the lease's TTL in seconds."""
         return self._lease.ttl
 
     @property
     def expire_time(self) -> float:
-        """When the lease ends, in Unix seconds."""
+        """Return the lease's expiry in Unix seconds."""
         return self._lease.expire_time
 
     async def begin(self, write: Write | None = None) -> None:
-        """Store what is about to be made."""
+        """Store the intent before the secret is created."""
         if self._begun is not None:
             raise Internal("an intent begins once")
         begun = replace(
@@ -175,20 +175,20 @@ class LeaseIntent:
         self._begun = begun
 
     async def check(self) -> None:
-        """Raise unless this node is the active one and the intent is as it was stored."""
+        """Raise unless this node is the active node and the stored intent is unchanged."""
         await self._intents.require_active()
         if self._begun is None or self._index.view.get("id/" + self.lease_id) != encode_lease(self._begun):
             raise Unavailable(LOST)
 
     async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
-        """Store the lease, in the place of the intent if there is one."""
+        """Store the lease, replacing the intent if there is one."""
         secret = self._secret
         await self._put(replace(self._lease, internal=dict(secret.internal)), write)
         secret.lease_id, secret.ttl = self._lease.id, self._lease.ttl
         return Response(data=data, secret=secret, warnings=list(self._warnings))
 
     async def drop(self, write: Write | None = None) -> None:
-        """Forget the intent."""
+        """Delete the intent, unless it has been claimed or revoked."""
         with self._index.view.transaction() as tx:
             if self._begun is not None and self._is_untouched(tx):
                 self._index.drop(tx, self._begun)
@@ -197,7 +197,7 @@ class LeaseIntent:
 
     async def _put(self, lease: Lease, write: Write | None) -> None:
         with self._index.view.transaction() as tx:
-            # In the same step as the write: the end of a mount revokes what was written before it.
+            # Checked atomically with the write: disabling a mount revokes only the leases written before that.
             self._require_live()
             if lease.token:
                 self._intents.tokens.require_existing(tx, lease.token)
@@ -208,7 +208,7 @@ class LeaseIntent:
         await tx.commit()
 
     def _is_untouched(self, tx: Transaction) -> bool:
-        """Whether the intent is as it was stored: nobody claimed or revoked it."""
+        """Return whether the stored intent is unchanged, and so neither claimed nor revoked."""
         return self._begun is not None and tx.get("id/" + self.lease_id) == encode_lease(self._begun)
 
     def _write(self, tx: Transaction, write: Write | None) -> None:

@@ -1,4 +1,4 @@
-"""A lease as it is stored."""
+"""The stored form of a lease."""
 
 import hashlib
 from typing import Any, Final
@@ -9,27 +9,27 @@ from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.errors import FrameInvalid
 
 UNREADABLE: Final = (FrameInvalid, msgspec.DecodeError)
-"""What a record raises that was damaged, on the disk or through sys/raw."""
+"""The errors raised for a record that was corrupted on disk or through `sys/raw`."""
 
 _TIME_CHARACTERS: Final = 11
 _RANDOM_CHARACTERS: Final = 17
-"""They carry 101 bits: nobody guesses an id."""
+"""These carry 101 bits, so that an ID cannot be guessed."""
 
 
 def new_lease_id(path: str, now: float) -> str:
-    """An id that is greater than those before it.
+    """Generate a lease ID that sorts by creation time.
 
-    So leases that end together stand together in the store, and removing them changes a few pages of it, not one for
-    each.
+    Leases that expire together are then adjacent in the store, so deleting them changes a few pages instead of one page
+    per lease.
     """
     return f"{path}/{int(now * 1000):0{_TIME_CHARACTERS}x}{random_base62(_RANDOM_CHARACTERS)}"
 
 
 def short_name(lease_id: str) -> str:
-    """What stands for a lease in other keys, as its id may be too long for that.
+    """Return the short form of a lease ID for use in other keys, for which the full ID may be too long.
 
-    Ids of earlier versions end in 24 random characters, and have a hash for this. A node of such a version that removes
-    a lease of ours leaves the entry below its token, which goes with that.
+    IDs of earlier versions end in 24 random characters, and use a hash instead. When a node of such a version revokes a
+    newer lease, it leaves the token's index entry behind, which is deleted with the token.
     """
     name = lease_id.rpartition("/")[2]
     if len(name) == _TIME_CHARACTERS + _RANDOM_CHARACTERS:
@@ -38,22 +38,22 @@ def short_name(lease_id: str) -> str:
 
 
 class Making(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How a secret is made that is not there yet. See `sdk/intents.py`."""
+    """The creation state of a secret that does not exist yet. See `sdk/intents.py`."""
 
     wait_seconds: float = 0.0
-    """How long making it may go on after its removal was claimed."""
+    """How long creation may continue after the intent was claimed for revocation."""
     again_seconds: float = 0.0
-    """After how long the removal runs a second time; 0 if once is enough."""
+    """The delay before revocation runs a second time; 0 if once is enough."""
     is_claimed: bool = False
-    """Whether its removal has begun: it cannot become a lease any more."""
+    """Whether revocation has started, so that the intent can no longer become a lease."""
 
 
 class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Something that was handed out until a time. Times are Unix seconds, durations seconds.
+    """The lease of a token or a secret. Times are Unix seconds, and durations are seconds.
 
-    The lease of a token holds `id`, `path` and `token` only; its times are the token's. Otherwise `token` is the salted
-    id of the token that takes the secret along, `kind` names the engine's `SecretType`, and `internal` is what the
-    engine asked to get back.
+    A token's lease holds only `id`, `path` and `token`; its times are in the token's record. For a secret, `token` is
+    the salted ID of the token whose revocation also revokes it, `kind` names the engine's `SecretType`, and `internal`
+    is the data that is passed back to the engine.
     """
 
     id: str
@@ -69,30 +69,30 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ttl: float = 0.0
     max_ttl: float = 0.0
     last_moment: float = 0.0
-    """When the batch token that asked for it ends: no renewal goes further. 0 if there is no such end."""
+    """The expiry of the batch token that created the lease, which caps renewals. 0 if there is no such cap."""
     renewable: bool = False
     due: float = 0.0
-    """Where it stands in the index of what is due; 0 if it does not."""
+    """The lease's time in the due index; 0 if it is not indexed."""
     attempts: int = 0
     error: str = ""
     is_irrevocable: bool = False
     making: Making | None = None
-    """For an intent: it is no lease yet, and is removed when it is due. None for a lease.
+    """Set for an intent, which is not a lease yet and is revoked when it is due. None for a lease.
 
-    The first release takes an intent for a lease that ends then, and removes it in the same way.
+    The first release treats an intent as a lease that expires at that time, and revokes it in the same way.
     """
     system: str = ""
-    """The system outside that has the secret, by a name within the mount; empty if the mount has only one."""
+    """The mount's name for the external system that holds the secret; empty if the mount has only one."""
     is_held: bool = False
-    """Whether it is due but waits for its system, which cannot be reached or has too much to do."""
+    """Whether the lease is due but waiting for its system, which is unreachable or overloaded."""
 
     @property
     def is_token(self) -> bool:
-        """True for the lease of a token."""
+        """Return whether this is the lease of a token."""
         return not self.kind
 
     def __repr__(self) -> str:
-        """Without what the engine keeps with it."""
+        """Omit the engine's internal data."""
         return f"<Lease {self.id}>"
 
 
@@ -101,10 +101,10 @@ _DECODER = msgspec.msgpack.Decoder(Lease)
 
 
 def encode_lease(lease: Lease) -> bytes:
-    """The stored form."""
+    """Encode a lease for storage."""
     return _ENCODER.encode(lease)
 
 
 def decode_lease(packed: bytes) -> Lease:
-    """From the stored form."""
+    """Decode a stored lease."""
     return _DECODER.decode(packed)

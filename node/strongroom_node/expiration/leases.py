@@ -1,4 +1,4 @@
-"""The lease store: what was handed out, looked up, renewed and revoked."""
+"""The lease store: lookup, renewal and revocation."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -19,7 +19,7 @@ from strongroom_storage.errors import InputRefused
 from strongroom_storage.transaction import Transaction
 
 PAGE: Final = 256
-"""Leases that one step of a prefix revocation takes."""
+"""Leases per step of a prefix revocation."""
 
 REVOCATIONS_AT_ONCE: Final = 8
 
@@ -29,11 +29,11 @@ ProlongSecret = Callable[[Lease, float], Awaitable[None]]
 
 
 async def no_need(_lease: Lease, _expire_time: float) -> None:
-    """What there is to prolong for a secret that has no end but its lease's."""
+    """Do nothing; the `prolong` callback for a secret that has no expiry apart from its lease."""
 
 
 class LeaseStore:
-    """All leases of the cluster. `now` gives Unix seconds, and `pause` waits so many."""
+    """All leases of the cluster. `now` returns Unix seconds, and `pause` sleeps for a number of seconds."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class LeaseStore:
     # --- reading
 
     def get(self, lease_id: str) -> Lease | None:
-        """A lease; that of a token with the token's times. None for one that does not exist, or only as an intent."""
+        """Return a lease, or None if it is missing or only an intent. A token's lease gets the token's times."""
         lease = self.stored(lease_id)
         if lease is None or not lease.is_token:
             return None if lease is None or lease.making is not None else lease
@@ -70,7 +70,7 @@ class LeaseStore:
         )
 
     def list_page(self, prefix: str = "", after: str = "", limit: int = -1) -> list[str]:
-        """Names one level below a prefix of lease ids."""
+        """List the names one level below a lease ID prefix."""
         return self._view.list_page("id/" + prefix.strip("/"), after, limit)
 
     # --- renewing
@@ -83,14 +83,14 @@ class LeaseStore:
         limits: Callable[[str], Limits],
         prolong: ProlongSecret = no_need,
     ) -> Response | None:
-        """Give a secret's lease a new end.
+        """Renew a secret's lease. Raises BadRequest if it cannot be renewed.
 
-        `renew_secret` asks the engine, which answers with the new `Secret`; `limits` gives those of the mount that
-        serves a path. `prolong` sets a later end where the secret is, before it is stored. So whoever stops in between,
-        the secret lasts at least as long as its lease, which removes it. Raises BadRequest for what cannot be renewed.
+        `renew_secret` calls the engine, which returns the new `Secret`. `limits` returns the limits of the mount that
+        serves a path. `prolong` extends the expiry in the external system before the new expiry is stored. After a
+        crash in between, the secret therefore lasts at least as long as its lease, whose expiry revokes it.
         """
         lock = self._renewals.setdefault(lease_id, asyncio.Lock())
-        async with lock:  # else the end of one renewal could be stored, and that of another be where the secret is
+        async with lock:  # concurrent renewals could leave different expiries here and in the external system
             return await self._renew(lease_id, increment, renew_secret, limits, prolong)
 
     async def _renew(
@@ -147,12 +147,12 @@ class LeaseStore:
     # --- revoking
 
     async def revoke(self, lease_id: str, *, force: bool = False) -> None:
-        """Take back what a lease stands for, now. An unknown lease is as good as revoked.
+        """Revoke a lease now. An unknown lease counts as already revoked.
 
-        `force` drops the lease even if the engine fails; else its error is the caller's, and the lease stays.
+        `force` deletes the lease even if the engine fails. Otherwise the engine's error is raised, and the lease stays.
         """
         while (running := self.removal.running(lease_id)) is not None:
-            # Somebody is at it already; the secret must not be taken back twice at once.
+            # A revocation is already running, and a secret must not be revoked twice concurrently.
             await asyncio.wait([running])
         lease = self.stored(lease_id)
         if lease is None:
@@ -167,7 +167,7 @@ class LeaseStore:
             await self.removal.forget([lease_id], force=True)
 
     async def revoke_later(self, *lease_ids: str) -> None:
-        """Make leases due at once and leave the rest to the worker; tokens are revoked right away."""
+        """Make leases due immediately, for the worker to revoke. Tokens are revoked before this returns."""
         tokens = []
 
         def expire(tx: Transaction, lease_id: str) -> None:
@@ -183,9 +183,9 @@ class LeaseStore:
         await self._tokens.revoke(*tokens)
 
     async def revoke_prefix(self, prefix: str, *, sync: bool = True, force: bool = False) -> None:
-        """Revoke every lease below a prefix (`a/ann` spares `a/anna`), or the one lease of that id.
+        """Revoke every lease below a prefix (`a/ann` does not include `a/anna`), or the one lease with that ID.
 
-        Stops at the first failure unless `force`.
+        Stops after the first page with a failure, unless `force` is set.
         """
         prefix = prefix.strip("/")
         if self.stored(prefix) is not None:
@@ -218,12 +218,12 @@ class LeaseStore:
     # --- irrevocable leases
 
     def irrevocable(self, limit: int = -1) -> list[Lease]:
-        """Leases that could not be revoked and are tried but once a day, at most `limit`."""
+        """Return at most `limit` irrevocable leases, which are retried only once a day."""
         found = (self.stored(lease_id) for lease_id in self._view.walk("irrevocable", limit=limit))
         return [lease for lease in found if lease is not None]
 
     def count_irrevocable(self) -> dict[str, int]:
-        """How many there are, by mount accessor."""
+        """Count the irrevocable leases by mount accessor."""
         counts: dict[str, int] = {}
         after = ""
         while names := self._view.walk("irrevocable", after, PAGE):
@@ -235,7 +235,7 @@ class LeaseStore:
         return counts
 
     def stored(self, lease_id: str) -> Lease | None:
-        """A lease as it is stored, also if it is only an intent."""
+        """Return a lease as it is stored, even if it is only an intent."""
         try:
             return self._index.lease(lease_id)
         except InputRefused:

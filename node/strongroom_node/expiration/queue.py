@@ -1,4 +1,4 @@
-"""What is due, when to look again, and in which order. Nothing here reads a clock or a store."""
+"""Scheduling logic for revocations: what is due, in which order, and when to retry. Reads no clock or store."""
 
 from dataclasses import dataclass, field
 from typing import Final
@@ -9,31 +9,33 @@ from strongroom_node.expiration.reach import Reach
 
 RETRY_SECONDS_FIRST: Final = 10.0
 ATTEMPTS_MAX: Final = 6
-"""Vault's numbers: 10, 20, 40, 80 and 160 seconds between the attempts, then the lease counts as irrevocable."""
+"""As in Vault: attempts are 10, 20, 40, 80 and 160 seconds apart, and then the lease is irrevocable."""
 
 IRREVOCABLE_SECONDS: Final = 86400.0
-"""An irrevocable lease is still tried once a day: somebody may have mended what was wrong."""
+"""An irrevocable lease is still retried once a day, in case the cause has been fixed."""
 
 AT_ONCE_MAX: Final = 64
-"""Removals of one system at a time. PostgreSQL removed 64 users in one statement 2 to 10 times as fast as one by one,
-and more were no faster."""
+"""Maximum concurrent revocations for one system.
+
+PostgreSQL dropped 64 users in one statement 2 to 10 times as fast as one by one, and larger batches were no faster.
+"""
 
 WAITING_MAX: Final = 1024
-"""Leases of one system that wait in memory: 200 KiB. The others are held in the store."""
+"""Maximum leases queued in memory for one system (200 KiB). The rest are held in the store."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to revoke now, and when the next entry is due: None if there is none, or if more may be due already."""
+    """The entries to revoke now, and the due time of the next entry, or None if there is none."""
 
     due: tuple[Due, ...]
     next_at: float | None
     is_complete: bool
-    """False if there may be more that is due than was looked at."""
+    """False if more entries may be due than were examined."""
 
 
 def plan(page: list[Due], now: float, limit: int) -> Plan:
-    """Divide the first `limit + 1` entries of the index, in the order of time, into what is due and what is not."""
+    """Split the first `limit + 1` index entries, in time order, into those that are due and the next one."""
     due = tuple(entry for entry in page[:limit] if entry.at <= now)
     if len(due) < len(page):
         following = page[len(due)]
@@ -42,7 +44,7 @@ def plan(page: list[Due], now: float, limit: int) -> Plan:
 
 
 def retry_at(attempts: int, now: float) -> tuple[float, bool]:
-    """When to try again after so many failed attempts (1 or more), and whether the lease is irrevocable by then."""
+    """Return the retry time after `attempts` failures (1 or more), and whether the lease is now irrevocable."""
     if attempts >= ATTEMPTS_MAX:
         return now + IRREVOCABLE_SECONDS, True
     return now + RETRY_SECONDS_FIRST * (1 << (attempts - 1)), False
@@ -50,30 +52,30 @@ def retry_at(attempts: int, now: float) -> tuple[float, bool]:
 
 @dataclass(slots=True)
 class SystemQueue(Reach):
-    """The leases of one outside system that are due, and whether it answers. `now` is in Unix seconds."""
+    """The due leases of one external system, and its reachability. `now` is in Unix seconds."""
 
     waiting: dict[str, Lease] = field(default_factory=dict)
     logged_at: float = 0.0
     lag_logged_at: float = 0.0
     cursor: str = ""
-    """The last lease that was taken of those held in the store.
+    """The last held lease that was loaded from the store.
 
-    Each try of a system that is away takes the next one, as there may be one that never gets an answer.
+    Each probe of an unreachable system uses the next one, in case one particular lease always times out.
     """
 
     @property
     def has_room(self) -> bool:
-        """Whether another lease may wait here."""
+        """Return whether another lease may be queued."""
         return not self.is_away and len(self.waiting) < WAITING_MAX
 
     def wanted(self, now: float) -> int:
-        """How many leases it may be asked to remove now."""
+        """Return how many leases may be revoked in the system now."""
         if not self.is_away:
             return AT_ONCE_MAX
         return 1 if now >= self.probe_at else 0
 
     def take(self, now: float) -> list[Lease]:
-        """The next leases to remove together: of one kind, and not intents beside leases, as these need no waiting."""
+        """Dequeue the next batch: leases of one kind, with intents kept separate because only they must wait."""
         batch: list[Lease] = []
         for lease in self.waiting.values():
             if len(batch) == self.wanted(now):

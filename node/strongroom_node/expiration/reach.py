@@ -1,33 +1,33 @@
-"""Whether a system outside answers, and when one that does not is tried again."""
+"""The reachability of an external system, and the backoff between probes while it is unreachable."""
 
 from dataclasses import dataclass
 from typing import Final
 
 PROBE_SECONDS_FIRST: Final = 1.0
 PROBE_SECONDS_MAX: Final = 60.0
-"""Between the tries of a system that cannot be reached: 1, 2, 4 seconds and so on, then once a minute."""
+"""The backoff between probes of an unreachable system: 1, 2, 4 seconds and so on, up to a minute."""
 
 
 @dataclass(slots=True)
 class Reach:
-    """What the last tries showed. `now` is in Unix seconds."""
+    """The reachability shown by the latest calls. `now` is in Unix seconds."""
 
     probe_seconds: float = 0.0
-    """After how long it is tried again; 0 while it answers."""
+    """The current retry delay; 0 while the system is reachable."""
     probe_at: float = 0.0
     away_since: float = 0.0
 
     @property
     def is_away(self) -> bool:
-        """Whether it did not answer when it was last asked."""
+        """Return whether the system was unreachable at the last call."""
         return self.probe_seconds > 0
 
     def answered(self) -> None:
-        """It answered, if only by a refusal."""
+        """Record that the system responded, even if with an error."""
         self.probe_seconds = 0.0
 
     def silent(self, now: float) -> None:
-        """It could not be reached."""
+        """Record that the system was unreachable, and double the retry delay."""
         if not self.is_away:
             self.away_since = now
         self.probe_seconds = min(PROBE_SECONDS_MAX, self.probe_seconds * 2 or PROBE_SECONDS_FIRST)

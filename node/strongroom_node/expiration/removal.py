@@ -1,4 +1,4 @@
-"""Taking back what leases stand for, by the engines that made it, and forgetting the leases."""
+"""Revokes leased secrets through their engines, and deletes the leases."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
@@ -17,47 +17,51 @@ from strongroom_storage.transaction import Transaction
 ERROR_CHARACTERS_MAX: Final = 512
 
 SLICE: Final = 16
-"""Leases that are read or changed at a stretch: half a millisecond at most, in which no request is answered."""
+"""Leases read or changed without yielding, which blocks requests for at most half a millisecond."""
 
 REMOVAL_SECONDS_MAX: Final = 60.0
-"""For one call of an engine; one that takes longer got no answer."""
+"""The timeout for one engine call. Exceeding it counts as an outage."""
 
 FINISH_SECONDS: Final = REMOVAL_SECONDS_MAX + 5.0
-"""After how long a removal is done again that somebody asked for and nobody finished. Its secret may be gone by then,
-and a lease without one would stand until its end."""
+"""The delay after which a requested but unfinished revocation is repeated.
+
+The secret may be gone by then, and its lease would otherwise remain until it expires.
+"""
 
 HELD_SECONDS: Final = 3600.0
-"""A held lease is due again after this time, whatever its system does: a node of the first release does not know of
-held leases, and may be active while a cluster is upgraded."""
+"""A held lease becomes due again after this time, whatever the state of its system.
+
+A node of the first release does not know about held leases, and may be active during an upgrade.
+"""
 
 OUTAGES: Final = (SystemAway, ConnectionError, TimeoutError)
-"""What an engine raises if its system cannot be reached or does not answer. That is no failed attempt."""
+"""The errors that mean an engine's system is unreachable or unresponsive. They do not count as failed attempts."""
 
 T = TypeVar("T")
 Results = Mapping[str, Exception | None]
-"""By lease id: why it stays, or None for what is gone."""
+"""The revocation error of each lease ID, or None if the lease was revoked."""
 
 
 def stops_node(error: Exception) -> bool:
-    """Whether an error means that this node cannot go on now, rather than that one record is at fault."""
+    """Return whether an error means that this node cannot continue, as opposed to one record being faulty."""
     return isinstance(error, StorageError) and not isinstance(error, FrameInvalid | InputRefused)
 
 
 class Secrets(Protocol):
-    """What leases stand for, as the engines that made it take it back."""
+    """Revocation of leased secrets by the engines that created them."""
 
     async def revoke(self, lease: Lease) -> None:
-        """Take one secret back. If this raises, the lease stays."""
+        """Revoke one secret. If this raises, the lease stays."""
 
     async def revoke_together(self, leases: Sequence[Lease]) -> bool:
-        """Take several secrets of one mount and kind back, all or none; False if that goes only one by one."""
+        """Revoke secrets of one mount and kind as a batch. Return False if the engine has no batch revocation."""
 
     def drop(self, tx: Transaction, leases: Sequence[Lease]) -> None:
-        """Delete what the store itself has of the secrets of leases that go. They are of one mount and kind."""
+        """Delete the engine's stored records for leases that are being deleted, all of one mount and kind."""
 
 
 class Removal:
-    """Removes leases in steps that may be interrupted and begun again. `now` gives Unix seconds, `pause` waits some."""
+    """Revokes leases in steps that are safe to interrupt and repeat. `now` returns Unix seconds; `pause` sleeps."""
 
     def __init__(
         self,
@@ -73,23 +77,23 @@ class Removal:
         self._running: dict[str, asyncio.Future[None]] = {}
 
     def running(self, lease_id: str) -> asyncio.Future[None] | None:
-        """Ends when the removal of this lease that is under way does."""
+        """Return a future that completes with the running revocation of this lease, or None if none is running."""
         return self._running.get(lease_id)
 
     async def wait_out(self, intents: Sequence[Lease]) -> list[Lease]:
         """Claim intents, wait until nothing can still be creating their secrets, and return those that were claimed.
 
-        Raises StorageError if this node cannot go on.
+        Raises StorageError if this node cannot continue.
         """
         claimed = await self._claim(intents, {}, exactly=True)
         await self._wait_for_creation(claimed)
         return claimed
 
     async def remove(self, leases: Iterable[Lease], *, exactly: bool = False, has_waited: bool = False) -> Results:
-        """Take back the secrets of leases of one mount and kind, and forget what is gone.
+        """Revoke the secrets of leases of one mount and kind, and delete the leases that were revoked.
 
-        Leaves out what somebody else is removing, and if `exactly` also what is not any more as it was passed.
-        `has_waited` says that `wait_out` has returned the intents. Raises StorageError if this node cannot go on.
+        Skips leases that are already being revoked and, with `exactly`, leases that have changed since they were read.
+        `has_waited` means that the intents came from `wait_out`. Raises StorageError if this node cannot continue.
         """
         seen = [lease for lease in leases if lease.id not in self._running]
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -101,7 +105,7 @@ class Removal:
                 await self._wait_for_creation(current)
             errors = await self._take_back(current)
             await self.forget(lease.id for lease, error in zip(current, errors, strict=True) if error is None)
-            # Without an answer the secret may be gone: then the removal stays due, as after a stop of this node.
+            # After an outage the secret may be gone, so the revocation stays due, as it does after a crash.
             refused = [
                 lease
                 for lease, error in zip(current, errors, strict=True)
@@ -119,9 +123,9 @@ class Removal:
         return {lease.id: error for lease, error in zip(current, errors, strict=True)}
 
     async def _claim(self, seen: Sequence[Lease], before: dict[str, Lease], *, exactly: bool) -> list[Lease]:
-        """The leases as they are now. Nobody can go on making what was an intent, once this returns.
+        """Claim the leases and return their current versions. Afterwards, no intent among them can be settled.
 
-        Those that were not due become so, in case this node stops; `before` gets them as they were.
+        Leases that were not due are scheduled soon, in case this node stops; `before` receives their old versions.
         """
         finish_at = self._now() + FINISH_SECONDS
         current: list[Lease] = []
@@ -144,13 +148,13 @@ class Removal:
         return current
 
     async def _wait_for_creation(self, leases: Sequence[Lease]) -> None:
-        """Wait even for intents that were claimed earlier: the node that claimed them may have stopped meanwhile."""
+        """Wait even for intents that were claimed earlier: the node that claimed them may have stopped since."""
         wait_seconds = max((lease.making.wait_seconds for lease in leases if lease.making is not None), default=0.0)
         if wait_seconds:
             await self._pause(wait_seconds)
 
     async def _leave(self, refused: Sequence[Lease], before: Mapping[str, Lease]) -> None:
-        """Let leases last as long as they did before, since their secrets were not taken back."""
+        """Restore the previous due times of leases whose secrets could not be revoked."""
 
         def leave(tx: Transaction, lease: Lease) -> None:
             if self._index.stored(tx, lease.id) == lease:
@@ -161,7 +165,7 @@ class Removal:
     # --- engines
 
     async def _take_back(self, leases: list[Lease]) -> list[Exception | None]:
-        """Have the engine take back the secrets; the error of each, None where nothing is left."""
+        """Revoke the secrets through their engine, and return each one's error, or None on success."""
         if len(leases) > 1:
             try:
                 async with asyncio.timeout(REMOVAL_SECONDS_MAX):
@@ -169,7 +173,7 @@ class Removal:
                         return [None] * len(leases)
             except (SystemAway, ConnectionError) as error:
                 return [error] * len(leases)
-            except Exception:  # noqa: BLE001, S110  -- one of them may be the reason: each alone shows which
+            except Exception:  # noqa: BLE001, S110  -- individual retries show which lease is at fault
                 pass
         return list(await asyncio.gather(*(self._attempt(lease) for lease in leases)))
 
@@ -177,16 +181,16 @@ class Removal:
         try:
             async with asyncio.timeout(REMOVAL_SECONDS_MAX):
                 await self._secrets.revoke(lease)
-        except Exception as error:  # noqa: BLE001  -- an engine may fail in any way; the lease is tried again
+        except Exception as error:  # noqa: BLE001  -- an engine may fail in any way; the lease is retried
             return error
         return None
 
-    # --- what is stored of the outcome
+    # --- storing the outcome
 
     async def forget(self, lease_ids: Iterable[str], *, force: bool = False) -> None:
-        """Forget leases of which nothing is left. An intent that wants a second removal gets a time for it.
+        """Delete revoked leases. An intent that needs a second revocation is rescheduled instead.
 
-        `force` asks no engine, not even to delete what the store has of the secrets.
+        With `force` no engine is called, not even to delete its stored records for the secrets.
         """
 
         def forget(tx: Transaction, lease_ids: Sequence[str]) -> None:
@@ -208,7 +212,7 @@ class Removal:
         await self._in_slices(list(lease_ids), forget)
 
     async def failed(self, errors: Mapping[str, str]) -> None:
-        """Note why leases could not be removed, and when they are tried again."""
+        """Record the errors of failed revocations, and schedule their retries."""
 
         def note(tx: Transaction, lease_id: str) -> None:
             lease = self._index.stored(tx, lease_id)
@@ -229,7 +233,7 @@ class Removal:
         await self.change(list(errors), note)
 
     async def hold(self, leases: Iterable[Lease]) -> None:
-        """Have leases wait until their system is asked again. Costs one write an hour, however long that takes."""
+        """Mark leases as held until their system can take them. This costs one write per lease and hour."""
         now, held = self._now(), list(leases)
 
         def hold(tx: Transaction, known: Lease) -> None:
@@ -241,7 +245,7 @@ class Removal:
         self._index.forget(held)
 
     async def change(self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
-        """Change the leases of some items."""
+        """Apply `change` to each item, in paced transactions."""
 
         def each(tx: Transaction, items: Sequence[T]) -> None:
             for item in items:
@@ -250,7 +254,7 @@ class Removal:
         await self._in_slices(items, each)
 
     async def _in_slices(self, items: Sequence[T], change: Callable[[Transaction, Sequence[T]], None]) -> None:
-        """Change the leases of some items, a few at a time: requests have their turn in between."""
+        """Apply `change` to slices of the items, yielding to requests between slices."""
         commits = Commits(self._index.turns)
         for start in range(0, len(items), SLICE):
             await commits.turn()

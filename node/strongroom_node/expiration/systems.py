@@ -1,4 +1,4 @@
-"""Due leases by the system that has their secrets: one that does not answer keeps no other from its work."""
+"""Revocation queues per external system, so that an unreachable system does not delay the others."""
 
 import asyncio
 import time
@@ -16,17 +16,17 @@ from strongroom_node.sdk.running import Running
 from strongroom_storage.errors import StorageError
 
 HOLD_BATCH: Final = 256
-"""Leases that are on their way into the store at a time, to be held there."""
+"""Leases that are marked as held in one batch."""
 
 PATIENCE_SECONDS: Final = 30.0
-"""How long one look at what is due waits, in all, for systems that have much to do and are quick.
+"""The total time that one scan may wait for busy but responsive systems.
 
-To hold a lease in the store costs more than to remove it: a system that just keeps up would fall behind, and further so
-with each lease that is held. But leases of other systems wait meanwhile.
+Holding a lease in the store costs more than revoking it, so a system that barely keeps up would fall further behind
+with each held lease. The wait is limited because it delays the leases of other systems.
 """
 
 QUICK_SECONDS: Final = 0.25
-"""Within this time a quick system has removed some. For one that has not, nobody else waits."""
+"""A responsive system completes a batch within this time. The scan stops waiting for one that does not."""
 
 LOG_SECONDS: Final = 60.0
 """Between two log messages about one system that is unreachable or behind."""
@@ -38,9 +38,9 @@ _log = structlog.get_logger("expiration")
 
 
 class Systems:
-    """Removes due leases, those of each system in a task of its own. `now` gives Unix seconds.
+    """Revokes due leases, with one task per external system. `now` returns Unix seconds.
 
-    Nothing is lost with this object: each lease stands in the index of what is due until it is gone.
+    No state is lost with this object: each lease stays in the due index until it is deleted.
     """
 
     def __init__(self, index: LeaseIndex, removal: Removal, now: Callable[[], float]) -> None:
@@ -50,16 +50,16 @@ class Systems:
         self._queues: dict[str, SystemQueue] = {}
         self.running = Running()
         self._known: set[str] = set()
-        self._waited: set[str] = set()  # ids of intents that can be removed without waiting again
+        self._waited: set[str] = set()  # IDs of intents that can be revoked without waiting again
         self._patience = PATIENCE_SECONDS
         self._has_removed = asyncio.Event()
 
     def knows(self, lease_id: str) -> bool:
-        """Whether a lease waits here, or is being removed."""
+        """Return whether a lease is queued here or is being revoked."""
         return lease_id in self._known or self._removal.running(lease_id) is not None
 
     def offer(self, lease: Lease) -> bool:
-        """Take a due lease; False if it has to be held in the store."""
+        """Queue a due lease. Return False if it has to be held in the store instead."""
         queue = self._queues.setdefault(_key(lease), SystemQueue())
         if not queue.has_room:
             return False
@@ -67,7 +67,7 @@ class Systems:
         return True
 
     async def offer_soon(self, lease: Lease) -> bool:
-        """The same, once there is room; False if it has to be held in the store."""
+        """Wait briefly for capacity, then queue a due lease. Return False if it has to be held in the store."""
         if self._patience <= 0:
             return False
         key, began = _key(lease), time.monotonic()
@@ -88,7 +88,7 @@ class Systems:
         self._known.add(lease.id)
 
     async def waiting(self, key: str) -> int:
-        """How many leases are due and wait for the system of that key."""
+        """Return the number of due leases, queued or held, for the system with this key."""
         held = await self._held(key)
         queue = self._queues.get(key)
         return held + (0 if queue is None else len(queue.waiting))
@@ -97,13 +97,13 @@ class Systems:
         return await number_of(self._index.view, f"held/{key}", AWAITED)
 
     async def hold(self, leases: Iterable[Lease]) -> None:
-        """Have leases wait in the store until their system asks for them."""
+        """Hold leases in the store until their system has capacity for them."""
         everything = list(leases)
         for start in range(0, len(everything), HOLD_BATCH):
             await self._removal.hold(everything[start : start + HOLD_BATCH])
 
     def begin(self) -> None:
-        """Go on with every system that has something to do and is not at it."""
+        """Start a task for every system that has work and no running task."""
         for name in self._index.view.list_page("held"):
             self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
@@ -115,13 +115,13 @@ class Systems:
             self.running.begin(key, self._work(key, queue))
 
     def next_at(self) -> float | None:
-        """When the next system that is away is tried again; None if all answer."""
+        """Return the time of the next probe of an unreachable system, or None if all are reachable."""
         return min((queue.probe_at for queue in self._queues.values() if queue.is_away), default=None)
 
     # --- one system
 
     async def _work(self, key: str, queue: SystemQueue) -> None:
-        """Remove what is due until nothing is left, or the system does not answer."""
+        """Revoke due leases until none are left or the system is unreachable."""
         is_empty = False
         try:
             while queue.wanted(self._now()):
@@ -142,7 +142,7 @@ class Systems:
                 finally:
                     self._known.difference_update(lease.id for lease in batch)
                 if not results:
-                    break  # all were changed just now; what is still due is found again
+                    break  # all have just changed; the next scan finds those still due
                 await self._settle(queue, batch, results)
                 self._has_removed.set()
         except StorageError as error:
@@ -159,7 +159,7 @@ class Systems:
         return making is not None and making.wait_seconds > 0 and not (making.is_claimed and lease.id in self._waited)
 
     async def _wait_out(self, intents: list[Lease]) -> None:
-        """Wait for intents beside the queue; they stay due, and the next scan queues them again.
+        """Wait for intents outside the queue; they stay due, and the next scan queues them again.
 
         Each crash leaves some. In the queue, each of them would stall all leases of its system for `wait_seconds`.
         """
@@ -173,7 +173,7 @@ class Systems:
             self._index.forget(intents)
 
     async def _refill(self, key: str, queue: SystemQueue) -> None:
-        """Take what is held in the store; what cannot be read is left to its place in the index."""
+        """Load held leases from the store into the queue. An unreadable lease is left to its entry in the due index."""
         limit = queue.wanted(self._now())
         folder, view = f"held/{key}", self._index.view
         names = view.walk(folder, queue.cursor, limit) or view.walk(folder, "", limit)
@@ -196,7 +196,7 @@ class Systems:
             await tx.commit()
 
     async def _settle(self, queue: SystemQueue, batch: list[Lease], results: Results) -> None:
-        """Store what came of a batch. If nobody in it got an answer, the system is away."""
+        """Store the outcome of a batch. If every lease in it hit an outage, mark the system as unreachable."""
         silent = {lease_id for lease_id, error in results.items() if isinstance(error, OUTAGES)}
         self._waited -= results.keys() - silent
         if silent and len(silent) == len(results):

@@ -1,7 +1,8 @@
-"""What engines do at a time they chose, such as the rotation of a password. It survives a failover as leases do.
+"""Scheduled tasks of engines, such as password rotations. Like leases, they survive a failover.
 
-Below `lease/`: `task/<mount accessor>/<kind>/<name>` holds the task, `when/<milliseconds, 16 hex digits>/<the same>` is
-its place in the order of time. The first release knows neither, and would forget what it does not know in `due/`.
+Below `lease/`: `task/<mount accessor>/<kind>/<name>` holds the task, and `when/<milliseconds, 16 hex digits>/<task
+key>` indexes it by time. Tasks do not use `due/`, because the first release would delete entries there that it does not
+recognize.
 """
 
 from collections import Counter
@@ -24,20 +25,22 @@ from strongroom_storage.transaction import Transaction
 PAGE: Final = 256
 
 AT_ONCE_MAX: Final = 8
-"""Tasks of one system at a time: most systems make changes one after the other anyway."""
+"""Maximum concurrent tasks for one system. Most systems serialize changes anyway."""
 
 BUSY_SECONDS: Final = 10.0
 AWAY_SECONDS: Final = 60.0
-"""After how long a task is looked at again whose system has enough to do, or cannot be reached."""
+"""How long a task is postponed if its system is busy, or unreachable."""
 
 TAKE_OVER_SECONDS: Final = 10.0
-"""A node that becomes active leaves tasks alone for so long: the one before it may still be finishing a change that it
-began while it was active. See `sdk/tasks.py`."""
+"""How long a newly active node delays tasks.
+
+The previous active node may still be finishing a change that it started. See `sdk/tasks.py`.
+"""
 
 RETRY_SECONDS_MAX: Final = 3600.0
 
 RunTask = Callable[[str, str, str], Awaitable[float | None]]
-"""Has the engine of a mount accessor do a task of a kind and a name; when it is next, None for never."""
+"""Runs a task, given its mount accessor, kind and name. Returns its next due time, or None."""
 
 _log = structlog.get_logger("expiration")
 encode_task: Final = msgpack.Encoder().encode
@@ -45,28 +48,28 @@ decode_task: Final = msgpack.Decoder(Task).decode
 
 
 def retry_seconds(attempts: int) -> float:
-    """How long after so many failed attempts (1 or more) a task is tried again: 10, 20, 40 seconds up to an hour."""
+    """Return the retry delay after `attempts` failures (1 or more): 10, 20, 40 seconds and so on, up to an hour."""
     return min(RETRY_SECONDS_MAX, RETRY_SECONDS_FIRST * 2.0 ** min(attempts - 1, 10))
 
 
 def task_key(accessor: str, kind: str, name: str) -> str:
-    """What names a task in the store."""
+    """Return the storage key of a task."""
     return f"{accessor}/{kind}/{name}"
 
 
 class Tasks:
-    """Stores tasks. Writing takes part in the caller's transaction, whatever its view."""
+    """The task store. Writes join the caller's transaction, whatever its view."""
 
     def __init__(self, index: LeaseIndex) -> None:
         self._index = index
         self.view = index.view
 
     def get(self, key: str) -> Task | None:
-        """A task as it stands."""
+        """Return the current state of a task, or None."""
         return self.view.get_checked("task/" + key, decode_task)
 
     def put(self, tx: Transaction, key: str, task: Task | None) -> None:
-        """Store a task in the place of the one before; None forgets it."""
+        """Store or replace a task. None deletes it."""
         own = tx.at(self.view)
         before = own.get("task/" + key)
         if before is not None:
@@ -80,7 +83,7 @@ class Tasks:
 
 
 class TaskRunner:
-    """Has engines do what is due. `now` gives Unix seconds."""
+    """Runs due tasks through their engines. `now` returns Unix seconds."""
 
     def __init__(self, tasks: Tasks, run: RunTask, now: Callable[[], float]) -> None:
         self.running = Running()
@@ -91,11 +94,11 @@ class TaskRunner:
         self._begins_at = 0.0
 
     def take_over(self) -> None:
-        """This node is the active one from now on."""
+        """Start the takeover delay, because this node has become active."""
         self._begins_at = self._now() + TAKE_OVER_SECONDS
 
     async def scan(self) -> float | None:
-        """Begin what is due; when there is more to do, None if never."""
+        """Start the due tasks, and return the next due time, or None."""
         if self._now() < self._begins_at:
             return self._begins_at
         after = ""
@@ -113,7 +116,7 @@ class TaskRunner:
         return None
 
     def _begin(self, entry: str, key: str, moved: dict[str, Task | None]) -> None:
-        """Have a task done, or note in `moved` where it belongs."""
+        """Start a task, or record in `moved` that its entry is postponed or stale."""
         try:
             task = self._tasks.get(key)
         except UNREADABLE:
@@ -130,7 +133,7 @@ class TaskRunner:
         self.running.begin(key, self._do(key, task, system))
 
     async def _move(self, moved: dict[str, Task | None]) -> None:
-        """Give tasks another time; None for an entry that no task stands behind."""
+        """Reschedule tasks. None marks a stale index entry, which is deleted."""
         if not moved:
             return
         with self._tasks.view.transaction() as tx:
@@ -150,7 +153,7 @@ class TaskRunner:
                 after = None if at is None else Task(at=at, system=task.system)
             except OUTAGES as error:
                 after = replace(task, at=self._now() + AWAY_SECONDS, error=str(error)[:ERROR_CHARACTERS_MAX])
-            except Exception as error:  # an engine may fail in any way; the task is tried again
+            except Exception as error:  # an engine may fail in any way; the task is retried
                 if stops_node(error):
                     raise
                 attempts = task.attempts + 1
@@ -166,7 +169,7 @@ class TaskRunner:
                 del self._busy[system]
 
     async def _settle(self, key: str, task: Task, after: Task | None) -> None:
-        """Store what came of a task, unless its engine gave it another time meanwhile."""
+        """Store a task's outcome, unless its engine has rescheduled it in the meantime."""
         with self._tasks.view.transaction() as tx:
             if tx.get("task/" + key) == encode_task(task):
                 self._tasks.put(tx, key, after)

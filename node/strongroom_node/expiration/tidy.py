@@ -1,4 +1,4 @@
-"""Cleaning up the lease store after errors of the past, a page at a time."""
+"""Tidies the lease store one page at a time, repairing inconsistencies left by past errors."""
 
 import asyncio
 from contextlib import suppress
@@ -13,13 +13,13 @@ from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.transaction import Transaction
 
 PAGE: Final = 32
-"""Records that are read at a stretch. Requests have their turn after each page, also if nothing was wrong in it."""
+"""Records read without yielding. The tidy yields to requests after each page, even if it changed nothing."""
 
 _log = structlog.get_logger("expiration")
 
 
 class LeaseTidy:
-    """Takes away leases that no token stands behind, and mends the indexes."""
+    """Removes leases whose token no longer exists, and repairs the indexes."""
 
     def __init__(self, leases: LeaseStore, tokens: TokenStore, index: LeaseIndex) -> None:
         self._leases = leases
@@ -27,7 +27,7 @@ class LeaseTidy:
         self._index = index
 
     async def run(self) -> int:
-        """Go through everything once; how many records were taken away or mended."""
+        """Scan all leases once, and return the number of records that were removed or repaired."""
         changed, after = 0, ""
         while lease_ids := self._index.view.walk("id", after, PAGE):
             orphaned: list[str] = []
@@ -45,7 +45,7 @@ class LeaseTidy:
         return changed + await self._links()
 
     def _check(self, tx: Transaction, lease_id: str, orphaned: list[str]) -> int:
-        """Look at one lease; 1 if something was wrong."""
+        """Check and repair one lease. Return 1 if it was inconsistent, otherwise 0."""
         packed = tx.get("id/" + lease_id)
         if packed is None:
             return 0

@@ -1,4 +1,4 @@
-"""Revokes in time what is due. All it knows is in the store; a node that takes over goes on at once."""
+"""The worker that revokes leases when they are due. Its state is in the store, so it resumes at once on failover."""
 
 import asyncio
 import time
@@ -19,21 +19,21 @@ from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.errors import StorageError
 
 BATCH: Final = 8
-"""Entries of the index that one page has. Requests have their turn after each, mostly within half a millisecond."""
+"""Index entries per page. The worker yields to requests after each page, usually within half a millisecond."""
 
 ROUND_SECONDS: Final = 0.2
-"""Rounds begin so far apart, so that what ends one after another shares a commit. What has ended is refused at once."""
+"""Minimum interval between rounds, so that nearby expiries share a commit. Expiry is still enforced immediately."""
 
 DAMAGED_SECONDS: Final = 3600.0
 
 IDLE_SECONDS_MAX: Final = 30.0
-"""It looks at least this often: one range scan, in case a commit took longer than the lease it made."""
+"""The maximum interval between scans, in case a commit took longer than the TTL of the lease that it created."""
 
 _log = structlog.get_logger("expiration")
 
 
 class ExpirationWorker:
-    """Owns the rounds of revocation on the active node. `now` gives Unix seconds."""
+    """Runs the revocation rounds on the active node. `now` returns Unix seconds."""
 
     def __init__(
         self, leases: LeaseStore, tokens: TokenStore, index: LeaseIndex, tasks: TaskRunner, now: Callable[[], float]
@@ -51,7 +51,7 @@ class ExpirationWorker:
         self._tidying: dict[str, None] = {}
 
     async def run(self) -> None:
-        """Work until cancelled. A store that refuses for the moment is asked again a little later."""
+        """Run until canceled. After a storage error, the round is retried a second later."""
         self._index.listen(self._made)
         self.take_over()
         has_retried = False
@@ -64,7 +64,7 @@ class ExpirationWorker:
                     self._earliest = float("inf")
                 try:
                     if not has_retried:
-                        # The first release gave such leases up for good, often because of an outage.
+                        # The first release abandoned such leases permanently, often because of an outage.
                         await self._index.retry_irrevocable(lambda lease: not lease.due, self._now())
                         has_retried = True
                     next_at = await self.scan()
@@ -79,16 +79,16 @@ class ExpirationWorker:
             await self.stop()
 
     def take_over(self) -> None:
-        """This node is the active one from now on."""
+        """Start the takeover delay for tasks, because this node has become active."""
         self._tasks.take_over()
 
     async def stop(self) -> None:
-        """End what goes on beside the rounds. Nothing is lost: what is due stays due."""
+        """Cancel running revocations and tasks. Nothing is lost, because they stay due."""
         await self.systems.running.stop()
         await self._tasks.running.stop()
 
     def start_tidy(self, what: str) -> bool:
-        """Have "tokens" or "leases" tidied soon; False if that is under way."""
+        """Schedule a tidy of "tokens" or "leases". Return False if one is already pending or running."""
         if what in self._tidying:
             return False
         self._tidying[what] = None
@@ -96,9 +96,9 @@ class ExpirationWorker:
         return True
 
     async def sweep(self) -> float | None:
-        """Revoke all that is due now, and wait for it; when there is more to do, None if never.
+        """Revoke everything that is due and wait for completion. Return the next due time, or None.
 
-        The running worker waits for no system.
+        Unlike this method, `run` does not wait for external systems.
         """
         while True:
             next_at = await self.scan()
@@ -106,19 +106,19 @@ class ExpirationWorker:
                 return next_at
 
     async def scan(self) -> float | None:
-        """End due tokens, and give due leases to their systems; when there is more to do, None if never."""
+        """Revoke due tokens, and queue due leases for their systems. Return the next due time, or None."""
         first, next_at = "", None
         while True:
             ended, next_at = await self._pass()
             if not ended or ended == first:
-                break  # the same one again: what stands there could not even be moved
-            first = ended  # what the tokens held is due by now
+                break  # a repeated entry could not even be rescheduled
+            first = ended  # the leases of the revoked tokens are now due
         self.systems.begin()
         times = (next_at, self.systems.next_at(), await self._tasks.scan())
         return min((at for at in times if at is not None), default=None)
 
     async def _pass(self) -> tuple[str, float | None]:
-        """Go through what is due once: the first token that ended, and when the next entry is due."""
+        """Process the due entries once. Return the index key of the first due token, and the next due time."""
         first, after = "", ""
         while True:
             now = self._now()
@@ -191,9 +191,9 @@ class ExpirationWorker:
         await tx.commit()
 
     async def _set_aside(self, damaged: list[Due]) -> None:
-        """Come back much later to what stands on records that cannot be read: everybody else's end must not wait.
+        """Postpone entries whose records are corrupt, so that they do not block other revocations.
 
-        Once a record was restored, `sys/leases/tidy` puts its lease where it belongs.
+        Once a record has been restored, `sys/leases/tidy` returns its lease to the correct due time.
         """
         if not damaged:
             return
