@@ -1,4 +1,4 @@
-"""Puts a node together: the core, and the engine that sees all of it."""
+"""Assembles a node from the core and the `sys/` engine, which has access to all of the core."""
 
 import time
 from collections.abc import Callable
@@ -21,7 +21,7 @@ def make_core(
     host: Host | None = None,
     make_side: Callable[[Core], ClusterSide] = Alone,
 ) -> Core:
-    """A core with `sys/` in place, ready to be started."""
+    """Create a core with the `sys/` engine registered, ready to be started."""
     core = Core(store, seal, config, now, old_seal, host, make_side)
     core.parts.plugins.provide(system_type(core.parts, core))
     return core
