@@ -85,7 +85,7 @@ class Custody:
         """
         running = asyncio.ensure_future(self._locked(step))
         self._steps.add(running)
-        running.add_done_callback(self._settle)
+        running.add_done_callback(self._discard_step)
         return await asyncio.shield(running)
 
     @property
@@ -96,7 +96,7 @@ class Custody:
     @property
     def guard(self) -> Seal:
         """Return the seal that wrapped the stored keys: the configured one, or the source of a pending migration."""
-        return self._guard() or self.seal
+        return self._select_guard() or self.seal
 
     async def find_guard(self) -> Seal:
         """Return `guard`, first testing the configured seal if the stored seal type is ambiguous.
@@ -104,7 +104,7 @@ class Custody:
         The type is ambiguous in a migration between two seals of the same type. Raises SealUnavailable, SealRefused or
         StoreDamaged.
         """
-        if self.old_seal is not None and self._stored_kind() == self.seal.kind == self.old_seal.kind:
+        if self.old_seal is not None and self._read_seal_type() == self.seal.kind == self.old_seal.kind:
             asked = self.barrier.get_plain(ROOT_KEY_PATH)
             try:
                 await self._open(ROOT_KEY_PATH, _ROOT, self.seal)
@@ -114,12 +114,12 @@ class Custody:
 
     def authority(self) -> SharePlan:
         """Return the share count and threshold of the unseal keys or, with auto-unseal, of the recovery keys."""
-        return self._plan(RECOVERY_CONFIG_PATH if self.guard.stores_keys else SEAL_CONFIG_PATH)
+        return self._read_plan(RECOVERY_CONFIG_PATH if self.guard.stores_keys else SEAL_CONFIG_PATH)
 
     def check_kind(self) -> None:
         """Raise SealConfigInvalid if the store's seal type matches no configured seal."""
-        if self._guard() is None:
-            stored = self._stored_kind()
+        if self._select_guard() is None:
+            stored = self._read_seal_type()
             raise SealConfigInvalid(
                 f'this store is sealed with "{stored}" and the configuration says "{self.seal.kind}":'
                 f' to migrate, keep the stanza seal "{stored}" and add disabled = "true" to it'
@@ -131,13 +131,13 @@ class Custody:
 
     async def wrapped_root(self, root_key: bytes, unseal_key: bytes | None) -> dict[str, bytes]:
         """Build the records of `root_key` and of the join key derived from it. Only a Shamir seal uses `unseal_key`."""
-        return await _wrap_root(_keyed(self.seal, unseal_key), root_key)
+        return await _wrap_root(_apply_unseal_key(self.seal, unseal_key), root_key)
 
     async def wrap_recovery(
         self, seal: Seal, recovery_key: bytes, plan: SharePlan, root_key: bytes
     ) -> dict[str, bytes]:
         """Build the records of the recovery key: wrapped by `seal`, its share counts, and its verifier."""
-        blob = await _wrap(seal, _RECOVERY + recovery_key)
+        blob = await _wrap_verified(seal, _RECOVERY + recovery_key)
         return {
             RECOVERY_KEY_PATH: blob,
             RECOVERY_CONFIG_PATH: self.config_record(plan, "shamir"),
@@ -151,7 +151,7 @@ class Custody:
         auto-unseal seal or the unseal key of a Shamir seal.
         """
         plan = self.authority()
-        records: dict[str, bytes | None] = {**await _wrap_root(_keyed(seal, held_key), root_key)}
+        records: dict[str, bytes | None] = {**await _wrap_root(_apply_unseal_key(seal, held_key), root_key)}
         if seal.stores_keys:
             records[SEAL_CONFIG_PATH] = self.config_record(SharePlan(1, 1), seal.kind)
             return records | await self.wrap_recovery(seal, held_key, plan, root_key)
@@ -166,16 +166,16 @@ class Custody:
         blob = blob or self.barrier.get_plain(RECOVERY_KEY_PATH)
         if blob is None:
             return {}
-        return {RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, await _opened(blob, _RECOVERY, self.seal))}
+        return {RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, await _unwrap_key(blob, _RECOVERY, self.seal))}
 
     async def is_wrapped_by(self, seal: Seal) -> bool:
         """Return whether the stored root key is under the current key of `seal`. Raises SealError if unreachable."""
         blob = self.barrier.get_plain(ROOT_KEY_PATH)
-        if blob is None or self._stored_kind() != seal.kind:
+        if blob is None or self._read_seal_type() != seal.kind:
             return False
         try:
             if seal.stores_keys:
-                await _opened(blob, _ROOT, seal)
+                await _unwrap_key(blob, _ROOT, seal)
             return seal.is_current(blob)
         except UnwrapFailed:
             return False
@@ -190,11 +190,11 @@ class Custody:
 
     async def open_root(self, unseal_key: bytes | None = None) -> bytes:
         """Unwrap the root key with `guard`. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreDamaged."""
-        return await self._open(ROOT_KEY_PATH, _ROOT, _keyed(self.guard, unseal_key))
+        return await self._open(ROOT_KEY_PATH, _ROOT, _apply_unseal_key(self.guard, unseal_key))
 
     async def open_join_key(self, blob: bytes, unseal_key: bytes | None = None) -> SecretBytes:
         """Unwrap the join key of a cluster that uses the same seal. Raises UnwrapFailed or SealUnavailable."""
-        return SecretBytes(await _opened(blob, _JOIN, _keyed(self.seal, unseal_key)))
+        return SecretBytes(await _unwrap_key(blob, _JOIN, _apply_unseal_key(self.seal, unseal_key)))
 
     def join_record(self) -> tuple[str, SharePlan, bytes]:
         """Return the seal type, the share plan and the wrapped join key, for a joining node."""
@@ -217,7 +217,7 @@ class Custody:
         config, wrapped = (find(path.encode()) for path in (SEAL_CONFIG_PATH, ROOT_KEY_PATH))
         if any(record is None or record[FLAGS_AT] != FLAGS_PLAIN for record in (config, wrapped)):
             raise BadRequest("the snapshot does not say how it is opened: nobody could unseal what it would restore")
-        kind = _unpacked(config).get("type") if config is not None else None
+        kind = _decode_config(config).get("type") if config is not None else None
         if kind != self.seal.kind:
             raise BadRequest(
                 f'the snapshot is sealed with "{str(kind)[:64]}", and this node is configured with'
@@ -225,7 +225,7 @@ class Custody:
             )
         if self.seal.stores_keys and wrapped is not None:
             try:
-                await _opened(wrapped[BODY_AT:], _ROOT, self.seal)
+                await _unwrap_key(wrapped[BODY_AT:], _ROOT, self.seal)
             except UnwrapFailed as error:
                 raise BadRequest(f"this node's seal does not open what the snapshot would restore: {error}") from error
             except SealUnavailable as error:
@@ -271,7 +271,7 @@ class Custody:
             blob = self.barrier.get_plain(path)
             if blob is not None and not self.seal.is_current(blob):
                 with await self.seal.unwrap(blob) as opened:
-                    changed[path] = await _wrap(self.seal, opened.reveal())
+                    changed[path] = await _wrap_verified(self.seal, opened.reveal())
         if RECOVERY_KEY_PATH in changed or self._read_current_verifier() is None:
             changed |= await self.rebuild_verifier(self.barrier.keys.root_key(), changed.get(RECOVERY_KEY_PATH))
         return changed
@@ -286,18 +286,18 @@ class Custody:
         async with self._lock:
             return await step()
 
-    def _settle(self, step: asyncio.Future[Any]) -> None:
+    def _discard_step(self, step: asyncio.Future[Any]) -> None:
         self._steps.discard(step)
         if not step.cancelled():
             step.exception()  # mark as retrieved: the caller has seen it, or was canceled
 
-    def _stored_kind(self) -> object:
+    def _read_seal_type(self) -> object:
         """Return the seal type recorded in the store, or the configured type before init."""
         return self._config(SEAL_CONFIG_PATH).get("type", self.seal.kind)
 
-    def _guard(self) -> Seal | None:
+    def _select_guard(self) -> Seal | None:
         """Return the seal that wrapped the stored keys, or None if it is not configured. Shamir needs no stanza."""
-        stored, old = self._stored_kind(), self.old_seal
+        stored, old = self._read_seal_type(), self.old_seal
         if old is not None and old.kind == stored and (stored != self.seal.kind or self._is_under_old()):
             return old
         if stored == self.seal.kind:
@@ -311,9 +311,9 @@ class Custody:
         blob = self.barrier.get_plain(path)
         if blob is None:
             raise StoreDamaged(f"{path} is missing: restore a snapshot")
-        return await _opened(blob, purpose, seal)
+        return await _unwrap_key(blob, purpose, seal)
 
-    def _plan(self, path: str) -> SharePlan:
+    def _read_plan(self, path: str) -> SharePlan:
         config = self._config(path)
         if not config:
             return NO_PLAN
@@ -335,23 +335,23 @@ class Custody:
 
 async def wrap_probe(seal: Seal) -> bytes:
     """Wrap a random value for `check_probe`, and verify the round trip. Raises SealError."""
-    return await _wrap(seal, _PROBE + random_bytes(KEY_BYTES)) if seal.stores_keys else b""
+    return await _wrap_verified(seal, _PROBE + random_bytes(KEY_BYTES)) if seal.stores_keys else b""
 
 
 async def check_probe(seal: Seal, probe: bytes) -> None:
     """Raise SealError unless `seal` unwraps a probe. A Shamir seal has no key of its own to check."""
     if seal.stores_keys:
-        await _opened(probe, _PROBE, seal)
+        await _unwrap_key(probe, _PROBE, seal)
 
 
 async def _wrap_root(seal: Seal, root_key: bytes) -> dict[str, bytes]:
     return {
-        ROOT_KEY_PATH: await _wrap(seal, _ROOT + root_key),
-        JOIN_KEY_PATH: await _wrap(seal, _JOIN + derive_join_key(root_key).reveal()),
+        ROOT_KEY_PATH: await _wrap_verified(seal, _ROOT + root_key),
+        JOIN_KEY_PATH: await _wrap_verified(seal, _JOIN + derive_join_key(root_key).reveal()),
     }
 
 
-def _unpacked(record: bytes) -> dict[str, object]:
+def _decode_config(record: bytes) -> dict[str, object]:
     try:
         config = codec.unpack(record[BODY_AT:])
     except CodecInvalid:
@@ -359,7 +359,7 @@ def _unpacked(record: bytes) -> dict[str, object]:
     return config if isinstance(config, dict) else {}
 
 
-async def _opened(blob: bytes, purpose: bytes, seal: Seal) -> bytes:
+async def _unwrap_key(blob: bytes, purpose: bytes, seal: Seal) -> bytes:
     """Unwrap a key and verify its purpose. Raises UnwrapFailed or SealUnavailable."""
     with await seal.unwrap(blob) as opened:
         payload = opened.reveal()
@@ -368,12 +368,12 @@ async def _opened(blob: bytes, purpose: bytes, seal: Seal) -> bytes:
     return payload[len(purpose) :]
 
 
-def _keyed(seal: Seal, unseal_key: bytes | None) -> Seal:
+def _apply_unseal_key(seal: Seal, unseal_key: bytes | None) -> Seal:
     """Return a Shamir seal with its unseal key set, or any other seal unchanged."""
     return seal.keyed(unseal_key) if isinstance(seal, ShamirSeal) and unseal_key is not None else seal
 
 
-async def _wrap(seal: Seal, payload: bytes) -> bytes:
+async def _wrap_verified(seal: Seal, payload: bytes) -> bytes:
     """Wrap `payload` with the seal, and verify that the result unwraps.
 
     A KMS may permit encryption but not decryption. That would otherwise show only at the next start, when the key is

@@ -50,7 +50,7 @@ async def answer(keeper: Keeper, method: str, path: str, body: object = None, *,
     return await _HANDLERS[path](keeper, Asked("POST" if method == "PUT" else method, body, is_entitled))
 
 
-async def _init(keeper: Keeper, asked: Asked) -> Answer:
+async def _handle_init(keeper: Keeper, asked: Asked) -> Answer:
     match asked.method:
         case "GET":
             return {"initialized": keeper.is_initialized}
@@ -59,19 +59,19 @@ async def _init(keeper: Keeper, asked: Asked) -> Answer:
     raise MethodRefused("GET", "POST", "PUT")
 
 
-async def _unseal(keeper: Keeper, asked: Asked) -> Answer:
+async def _handle_unseal(keeper: Keeper, asked: Asked) -> Answer:
     if asked.method != "POST":
         raise MethodRefused("POST", "PUT")
     return await keeper.unseal(read_body(UnsealBody, asked.body))
 
 
-async def _seal_status(keeper: Keeper, asked: Asked) -> Answer:
+async def _handle_seal_status(keeper: Keeper, asked: Asked) -> Answer:
     if asked.method != "GET":
         raise MethodRefused("GET")
     return keeper.seal_status()
 
 
-async def _rekey_init(rekey: Rekey, asked: Asked) -> Answer:
+async def _handle_rekey_init(rekey: Rekey, asked: Asked) -> Answer:
     match asked.method:
         case "GET":
             return rekey.status()
@@ -83,22 +83,22 @@ async def _rekey_init(rekey: Rekey, asked: Asked) -> Answer:
     raise MethodRefused("GET", "POST", "PUT", "DELETE")
 
 
-async def _rekey_update(rekey: Rekey, asked: Asked) -> Answer:
-    return await rekey.update(*_share(asked.body), is_entitled=asked.is_entitled)
+async def _handle_rekey_update(rekey: Rekey, asked: Asked) -> Answer:
+    return await rekey.update(*_parse_share(asked.body), is_entitled=asked.is_entitled)
 
 
-async def _rekey_verify(rekey: Rekey, asked: Asked) -> Answer:
+async def _handle_rekey_verify(rekey: Rekey, asked: Asked) -> Answer:
     match asked.method:
         case "GET":
             return rekey.verification()
         case "POST":
-            return await rekey.verify(*_share(asked.body), is_entitled=asked.is_entitled)
+            return await rekey.verify(*_parse_share(asked.body), is_entitled=asked.is_entitled)
         case "DELETE":
             return await rekey.restart_verification(is_entitled=asked.is_entitled)
     raise MethodRefused("GET", "POST", "PUT", "DELETE")
 
 
-async def _root_attempt(keeper: Keeper, asked: Asked) -> Answer:
+async def _handle_root_attempt(keeper: Keeper, asked: Asked) -> Answer:
     match asked.method:
         case "GET":
             return keeper.generate_root.status()
@@ -110,11 +110,11 @@ async def _root_attempt(keeper: Keeper, asked: Asked) -> Answer:
     raise MethodRefused("GET", "POST", "PUT", "DELETE")
 
 
-async def _root_update(keeper: Keeper, asked: Asked) -> Answer:
-    return await keeper.generate_root.update(*_share(asked.body), is_entitled=asked.is_entitled)
+async def _handle_root_update(keeper: Keeper, asked: Asked) -> Answer:
+    return await keeper.generate_root.update(*_parse_share(asked.body), is_entitled=asked.is_entitled)
 
 
-def _share(body: object) -> tuple[bytes, str]:
+def _parse_share(body: object) -> tuple[bytes, str]:
     given = read_body(ShareBody, body)
     if not given.key:
         raise BadRequest("'key' must be specified in request body as JSON")
@@ -126,11 +126,11 @@ Handler = Callable[[Keeper, Asked], Awaitable[Answer]]
 RekeyHandler = Callable[[Rekey, Asked], Awaitable[Answer]]
 
 
-def _of_unseal_key(handler: RekeyHandler) -> Handler:
+def _bind_unseal_rekey(handler: RekeyHandler) -> Handler:
     return lambda keeper, asked: handler(keeper.rekey, asked)
 
 
-def _of_recovery_key(handler: RekeyHandler) -> Handler:
+def _bind_recovery_rekey(handler: RekeyHandler) -> Handler:
     async def handle(keeper: Keeper, asked: Asked) -> Answer:
         if not keeper.has_recovery_keys:
             raise BadRequest("recovery rekeying not supported")
@@ -140,17 +140,17 @@ def _of_recovery_key(handler: RekeyHandler) -> Handler:
 
 
 _HANDLERS: Final[dict[str, Handler]] = {
-    "sys/init": _init,
-    "sys/unseal": _unseal,
-    "sys/seal-status": _seal_status,
-    "sys/rekey/init": _of_unseal_key(_rekey_init),
-    "sys/rekey/update": _of_unseal_key(_rekey_update),
-    "sys/rekey/verify": _of_unseal_key(_rekey_verify),
-    "sys/rekey-recovery-key/init": _of_recovery_key(_rekey_init),
-    "sys/rekey-recovery-key/update": _of_recovery_key(_rekey_update),
-    "sys/rekey-recovery-key/verify": _of_recovery_key(_rekey_verify),
-    "sys/generate-root/attempt": _root_attempt,
-    "sys/generate-root/update": _root_update,
+    "sys/init": _handle_init,
+    "sys/unseal": _handle_unseal,
+    "sys/seal-status": _handle_seal_status,
+    "sys/rekey/init": _bind_unseal_rekey(_handle_rekey_init),
+    "sys/rekey/update": _bind_unseal_rekey(_handle_rekey_update),
+    "sys/rekey/verify": _bind_unseal_rekey(_handle_rekey_verify),
+    "sys/rekey-recovery-key/init": _bind_recovery_rekey(_handle_rekey_init),
+    "sys/rekey-recovery-key/update": _bind_recovery_rekey(_handle_rekey_update),
+    "sys/rekey-recovery-key/verify": _bind_recovery_rekey(_handle_rekey_verify),
+    "sys/generate-root/attempt": _handle_root_attempt,
+    "sys/generate-root/update": _handle_root_update,
 }
 
 PATHS: Final = frozenset(_HANDLERS)

@@ -41,7 +41,7 @@ class GenerateRoot:
 
     def status(self, otp: str = "") -> dict[str, Any]:
         """Return the attempt's progress. Only `start` passes `otp`, so it is revealed once. Raises Sealed."""
-        self._require_open()
+        self._require_unsealed()
         attempt = self._attempt
         return {
             "nonce": "" if attempt is None else attempt.nonce,
@@ -61,7 +61,7 @@ class GenerateRoot:
 
         Raises BadRequest. An authorized caller (`is_entitled`) may replace an attempt that was started without a token.
         """
-        self._require_open()
+        self._require_unsealed()
         made = "" if body.otp or body.pgp_key else random_base62(TOKEN_CHARACTERS)
         otp = body.otp or made
         fingerprint = ""
@@ -78,8 +78,8 @@ class GenerateRoot:
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
         """Cancel the attempt, if any. Raises PermissionDenied if that requires a token and the caller has none."""
-        self._require_open()
-        await self._custody.alone(lambda: self._cancel(is_entitled=is_entitled))
+        self._require_unsealed()
+        await self._custody.alone(lambda: self._cancel_attempt(is_entitled=is_entitled))
 
     async def update(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
         """Submit one share. The last one returns the token, masked or encrypted. Raises BadRequest.
@@ -87,20 +87,20 @@ class GenerateRoot:
         After a wrong set of shares, collection restarts under the same nonce. Shares that were submitted with a token
         are kept if they are fewer than the threshold.
         """
-        return await self._custody.alone(lambda: self._update(share, nonce, is_entitled=is_entitled))
+        return await self._custody.alone(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
 
     async def _begin(self, attempt: RootGeneration) -> None:
-        self._require_open()
+        self._require_unsealed()
         require_replaceable(self._attempt, "root generation", is_entitled=attempt.is_guarded)
         self.forget()
         self._attempt = attempt
 
-    async def _cancel(self, *, is_entitled: bool) -> None:
+    async def _cancel_attempt(self, *, is_entitled: bool) -> None:
         require_entitled(self._attempt, is_entitled=is_entitled)  # under the lock, as the attempt may have changed
         self.forget()
 
-    async def _update(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
-        self._require_open()
+    async def _submit_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
+        self._require_unsealed()
         with refusals():
             check_share(share)
             attempt = self._attempt
@@ -111,16 +111,16 @@ class GenerateRoot:
                 raise CeremonyRefused("no recovery key found")
             shares = attempt.offer(nonce, share, authority.threshold, is_vouched=is_entitled)
         if shares is None:
-            return self._answer(attempt, len(attempt.given), "")
+            return self._build_response(attempt, len(attempt.given), "")
         with refusals("failed to compute root key: "):
             key = join_key(shares, authority.threshold)
         with refusals("root generation aborted: "):
             await self._custody.authenticate_offline(key)
-        answer = self._answer(attempt, authority.threshold, await self._encoded_token(attempt))
+        answer = self._build_response(attempt, authority.threshold, await self._create_encoded_token(attempt))
         self.forget()
         return answer
 
-    def _answer(self, attempt: RootGeneration, progress: int, encoded: str) -> dict[str, Any]:
+    def _build_response(self, attempt: RootGeneration, progress: int, encoded: str) -> dict[str, Any]:
         required = self._custody.authority().threshold
         return {
             "nonce": attempt.nonce,
@@ -135,7 +135,7 @@ class GenerateRoot:
             "otp_length": 0,
         }
 
-    async def _encoded_token(self, attempt: RootGeneration) -> str:
+    async def _create_encoded_token(self, attempt: RootGeneration) -> str:
         """Create and encode a root token. If encoding fails, revoke the token so that none is left untracked."""
         token = await self._make_token()
         try:
@@ -147,6 +147,6 @@ class GenerateRoot:
             await self._discard_token(token)
             raise
 
-    def _require_open(self) -> None:
+    def _require_unsealed(self) -> None:
         with refusals():
             self._custody.barrier.require_unsealed()

@@ -80,9 +80,9 @@ async def check_init(body: InitBody, custody: Custody) -> InitOrder:
         raise BadRequest("Vault is already initialized")
     if seal.stores_keys:
         plan = SharePlan(body.recovery_shares, body.recovery_threshold)
-        order = replace(await _checked("recovery", plan, body.recovery_pgp_keys), warnings=warnings)
+        order = replace(await _validate_plan("recovery", plan, body.recovery_pgp_keys), warnings=warnings)
     else:
-        order = await _checked("seal", SharePlan(body.secret_shares, body.secret_threshold), body.pgp_keys)
+        order = await _validate_plan("seal", SharePlan(body.secret_shares, body.secret_threshold), body.pgp_keys)
     if not body.root_token_pgp_key:
         return order
     with refusals():
@@ -140,7 +140,7 @@ def key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:
     }
 
 
-async def _checked(what: str, plan: SharePlan, pgp_keys: Sequence[str]) -> InitOrder:
+async def _validate_plan(what: str, plan: SharePlan, pgp_keys: Sequence[str]) -> InitOrder:
     with refusals(f"invalid {what} configuration: "):
         if what != "recovery" or plan != NO_PLAN or pgp_keys:
             plan.check()

@@ -41,11 +41,11 @@ INVITING_SECONDS_MAX = 5.0
 """How long a share waits for a joining node's invitation: enough for two join attempts."""
 
 
-async def _nothing(*_arguments: str) -> None:
+async def _do_nothing(*_arguments: str) -> None:
     """Do nothing; the default for callbacks that the core does not provide."""
 
 
-def _no_facts() -> NodeFacts:
+def _build_empty_facts() -> NodeFacts:
     return NodeFacts(version="", build_date="", storage_type="")
 
 
@@ -59,11 +59,11 @@ class Keeper:
         *,
         make_root_token: Callable[[], Awaitable[str]],
         on_unsealed: Callable[[], Awaitable[None]],
-        on_sealing: Callable[[], Awaitable[None]] = _nothing,
-        discard_root_token: Callable[[str], Awaitable[None]] = _nothing,
-        before_init: Callable[[], Awaitable[None]] = _nothing,
+        on_sealing: Callable[[], Awaitable[None]] = _do_nothing,
+        discard_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
+        before_init: Callable[[], Awaitable[None]] = _do_nothing,
         succeed: Succeed = nothing_more,
-        facts: Callable[[], NodeFacts] = _no_facts,
+        facts: Callable[[], NodeFacts] = _build_empty_facts,
         old_seal: Seal | None = None,
         peers: Callable[[], Mapping[str, Peer]] = dict,
         clock: Callable[[], float] = time.monotonic,
@@ -99,7 +99,7 @@ class Keeper:
         self._staging = Background()  # runs until the node stops
         self._watching = Background()  # runs while the node is unsealed
         self.watch = SealWatch(seal, self.tend, clock)
-        self.opening = Opening(self.custody, self._open_by_itself, clock)
+        self.opening = Opening(self.custody, self._auto_unseal, clock)
         self.rekey = Rekey(self.custody, succeed, is_recovery=False)
         self.rekey_recovery = Rekey(self.custody, nothing_more, is_recovery=True)
         self.generate_root = GenerateRoot(self.custody, make_root_token, discard_root_token)
@@ -150,7 +150,7 @@ class Keeper:
 
         A standby leaves both to the active node, so call this again when it becomes active. Raises StorageError.
         """
-        await self.custody.alone(self._tend)
+        await self.custody.alone(self._maintain_seal)
 
     async def tend_when_elected(self) -> None:
         """Run `tend` on a node that became active. If the seal fails, the seal watch retries at its own interval."""
@@ -161,7 +161,7 @@ class Keeper:
 
     async def init(self, body: InitBody) -> dict[str, Any]:
         """Generate the first keys and a root token. With a Shamir seal the node is then sealed, as in Vault."""
-        return await self.custody.alone(lambda: self._init(body))
+        return await self.custody.alone(lambda: self._initialize_cluster(body))
 
     async def unseal(self, body: UnsealBody) -> dict[str, Any]:
         """Submit one share or reset the progress, and return the seal status. Raises BadRequest for wrong shares."""
@@ -175,7 +175,7 @@ class Keeper:
         with refusals():
             share = decode_share(body.key)
         if self.asks_to_join and not self.is_initialized:
-            await self._until_invited()
+            await self._wait_for_invitation()
         taking = self.custody.alone(lambda: self._take_share(share, migrate=body.migrate))
         limit = JOINING_SECONDS_MAX if self._unsealing.is_invited else None
         try:
@@ -192,31 +192,31 @@ class Keeper:
         Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
         SealUnavailable.
         """
-        await self.custody.alone(lambda: self._welcome(newcomer))
+        await self.custody.alone(lambda: self._accept_invitation(newcomer))
 
     async def seal(self) -> None:
         """Seal the barrier and discard all keys and ceremonies. Does nothing if the node is already sealed."""
-        await self.custody.alone(self._seal)
+        await self.custody.alone(self._seal_if_unsealed)
 
     async def stop_opening(self) -> None:
         """Stop auto-unseal, and wait for an attempt in progress to finish."""
         await self.opening.stop()
         self._unsealing.give_up()
-        await self.custody.alone(_nothing)
+        await self.custody.alone(_do_nothing)
 
     async def lock_out(self) -> None:
         """Finish sealing after the store was replaced by one with different keys. The barrier is already sealed.
 
         An auto-unseal seal then unseals the new store. Raises what `Opening.start` raises.
         """
-        await self.custody.alone(self._close)
+        await self.custody.alone(self._seal_barrier)
         await self.opening.start()
 
     async def stop(self) -> None:
         """Seal at shutdown, without calling `on_sealing`: the core does its own cleanup."""
         await self.opening.stop()
         await self._staging.stop()
-        await self.custody.alone(self._stop)
+        await self.custody.alone(self._shut_down)
 
     def seal_status(self) -> dict[str, Any]:
         """Return Vault's seal status, which is available in every state."""
@@ -241,14 +241,14 @@ class Keeper:
             status["recovery_seal_type"] = "shamir"
         return status | {"storage_type": facts.storage_type}
 
-    async def _until_invited(self) -> None:
+    async def _wait_for_invitation(self) -> None:
         try:
             async with asyncio.timeout(INVITING_SECONDS_MAX):
                 await self._has_seal.wait()
         except TimeoutError:
             raise BadRequest("Vault is not initialized, and no member of a cluster has invited this node yet") from None
 
-    async def _init(self, body: InitBody) -> dict[str, Any]:
+    async def _initialize_cluster(self, body: InitBody) -> dict[str, Any]:
         if self._unsealing.is_invited:
             raise BadRequest("Vault is already initialized")
         order = await check_init(body, self.custody)
@@ -267,34 +267,34 @@ class Keeper:
         if token and order.root_recipient is not None:
             token = base64.b64encode(order.root_recipient.encrypt(token.encode())).decode()
         if not self.custody.seal.stores_keys and not self.is_sealed:
-            await self._close()
+            await self._seal_barrier()
         return keys.build_response(token, warnings)
 
     async def _take_share(self, share: bytes, *, migrate: bool) -> None:
         if self.is_sealed and (root_key := await self._unsealing.take(share, migrate=migrate)) is not None:
             await self._open(root_key)
 
-    async def _welcome(self, newcomer: Newcomer) -> None:
+    async def _accept_invitation(self, newcomer: Newcomer) -> None:
         root_key = await self._unsealing.welcome(newcomer)
         self._has_seal.set()
         if root_key is not None:
             await self._open(root_key)
 
-    async def _open_by_itself(self, root_key: bytes) -> None:
+    async def _auto_unseal(self, root_key: bytes) -> None:
         async def step() -> None:
             if self.is_sealed and not self.opening.is_over:
                 await self._open(root_key)
 
         await self.custody.alone(step)
 
-    async def _tend(self) -> None:
+    async def _maintain_seal(self) -> None:
         if not self.is_sealed:
             await self._migration.commit()
-            await self._rewrap()
+            await self._rewrap_keys()
 
-    async def _seal(self) -> None:
+    async def _seal_if_unsealed(self) -> None:
         if not self.is_sealed:
-            await self._close()
+            await self._seal_barrier()
             log.info("sealed")
 
     async def _use_seal(self, seal: Seal) -> None:
@@ -311,10 +311,10 @@ class Keeper:
         if self.has_recovery_keys and not self.is_sealed:
             self._watching.start("seal watch", self.watch.run)
 
-    async def _stop(self) -> None:
+    async def _shut_down(self) -> None:
         await self._seals_work.stop()
         await self._watching.stop()
-        self._forget()
+        self._reset_ceremonies()
         self._barrier.seal()
 
     async def _open(self, root_key: bytes) -> None:
@@ -329,28 +329,28 @@ class Keeper:
             await self._on_unsealed()
             await self._migration.commit()  # a cluster node can write only now, if it is active
         except BaseException:
-            await self._close()
+            await self._seal_barrier()
             raise
         self.opening.end()
         if self.has_recovery_keys:
             self._watching.start("seal watch", self.watch.run)
         log.info("unsealed")
 
-    def _forget(self) -> None:
+    def _reset_ceremonies(self) -> None:
         for ceremony in (self.rekey, self.rekey_recovery, self.generate_root, self.seal_change):
             ceremony.forget()
         self._migration.forget()
         self._unsealing.reset()
 
-    async def _close(self) -> None:
+    async def _seal_barrier(self) -> None:
         await self._watching.stop()
-        self._forget()
+        self._reset_ceremonies()
         try:
             await self._on_sealing()
         finally:
             self._barrier.seal()
 
-    async def _rewrap(self) -> None:
+    async def _rewrap_keys(self) -> None:
         """Rewrap the stored keys after the seal's key has rotated. A standby leaves this to the active node."""
         records = await self.custody.rewrapped()
         if records:

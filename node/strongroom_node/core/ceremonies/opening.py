@@ -79,17 +79,17 @@ class Opening:
         self.is_over = False
         try:
             async with asyncio.timeout(FIRST_SECONDS_MAX):
-                is_done = await self._attempt()
+                is_done = await self._attempt_unseal()
         except (UnwrapFailed, RequestError) as error:
             raise UnwrapFailed(f'seal "{self._custody.seal.kind}" does not open this store: {error}') from error
         except TimeoutError:
-            self._note(SealUnavailable("no answer yet"), _RETRY_SECONDS_FIRST)
+            self._record_failure(SealUnavailable("no answer yet"), _RETRY_SECONDS_FIRST)
         except (SealUnavailable, SealRefused) as error:
-            self._note(error, _RETRY_SECONDS_FIRST)
+            self._record_failure(error, _RETRY_SECONDS_FIRST)
         else:
             if is_done:
                 return
-        self._background.start("opening", lambda: self._keep_trying(pause))
+        self._background.start("opening", lambda: self._retry_unseal(pause))
 
     def end(self) -> None:
         """Record that the barrier was unsealed. If it is sealed later, it stays sealed until operators unseal it."""
@@ -101,14 +101,14 @@ class Opening:
         self.end()
         await self._background.stop()
 
-    async def _attempt(self) -> bool:
+    async def _attempt_unseal(self) -> bool:
         """Unseal the barrier if that is possible without operators. Return whether no retry is needed."""
         custody = self._custody
         custody.check_kind()
         if not custody.is_initialized or not custody.barrier.is_sealed:
             return True
         guard = await custody.find_guard()
-        self._tell_migration(guard)
+        self._log_migration_state(guard)
         if guard is not custody.seal:
             return False
         if not custody.seal.stores_keys:
@@ -117,7 +117,7 @@ class Opening:
         await self._open_barrier(await custody.open_root())
         return True
 
-    def _tell_migration(self, guard: Seal) -> None:
+    def _log_migration_state(self, guard: Seal) -> None:
         custody = self._custody
         is_pending = guard is not custody.seal
         if is_pending == self._told_pending:
@@ -128,22 +128,22 @@ class Opening:
         elif custody.old_seal is not None:
             log.info("seal migration is done, the disabled seal can be taken away", disabled=custody.old_seal.kind)
 
-    async def _keep_trying(self, pause: Pause) -> None:
+    async def _retry_unseal(self, pause: Pause) -> None:
         wait = _RETRY_SECONDS_FIRST
         while True:
             await pause(_LOOK_SECONDS if self.trouble is None else wait)
             if self.is_over:
                 return
             try:
-                if await self._attempt():
+                if await self._attempt_unseal():
                     self.end()
                     return
                 self.trouble, wait = None, _RETRY_SECONDS_FIRST
             except (StorageError, RequestError) as error:
                 wait = min(wait * 2, _RETRY_SECONDS_MAX)
-                self._note(error, wait)
+                self._record_failure(error, wait)
 
-    def _note(self, error: Exception, wait: float) -> None:
+    def _record_failure(self, error: Exception, wait: float) -> None:
         now = self._clock()
         since = now if self.trouble is None else self.trouble.since
         self.trouble = Trouble(str(error), since, now + wait)

@@ -45,7 +45,7 @@ def read_recipient(text: str) -> Recipient:
         recipient = Recipient(str(certificate.fingerprint), certificate)
         recipient.encrypt(b"")
     except (RuntimeError, ValueError, TypeError) as error:
-        raise PlanInvalid(f"error parsing given PGP key: {_first_line(error)}") from None
+        raise PlanInvalid(f"error parsing given PGP key: {_extract_first_line(error)}") from None
     return recipient
 
 
@@ -74,6 +74,6 @@ async def encrypt_shares(shares: Sequence[bytes], recipients: Sequence[Recipient
     return encrypted
 
 
-def _first_line(error: Exception) -> str:
+def _extract_first_line(error: Exception) -> str:
     """Return the first line of an error message; the library appends a stack trace."""
     return (str(error).splitlines() or [type(error).__name__])[0]

@@ -53,7 +53,7 @@ class Rekey:
 
     def status(self) -> dict[str, Any]:
         """Return the progress of the rekey. Raises Sealed."""
-        self._require_open()
+        self._require_unsealed()
         progress = self._progress
         order = RekeyOrder(NO_PLAN) if progress is None else progress.order
         status = {
@@ -76,7 +76,7 @@ class Rekey:
 
         An authorized caller (`is_entitled`) may replace a rekey that was started without a token.
         """
-        self._require_open()
+        self._require_unsealed()
         if body.backup and not body.pgp_keys:
             raise BadRequest("cannot request a backup of the new keys without providing PGP keys for encryption")
         if body.pgp_keys and len(body.pgp_keys) != body.secret_shares:
@@ -88,8 +88,8 @@ class Rekey:
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
         """Cancel the rekey, if any. Raises PermissionDenied if that requires a token and the caller has none."""
-        self._require_open()
-        await self._custody.alone(lambda: self._cancel(is_entitled=is_entitled))
+        self._require_unsealed()
+        await self._custody.alone(lambda: self._cancel_rekey(is_entitled=is_entitled))
 
     async def update(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
         """Submit one old share. The last one generates the new key and returns its shares.
@@ -97,7 +97,7 @@ class Rekey:
         Raises BadRequest. After a wrong set of shares, collection restarts. Shares that were submitted with a token are
         kept if they are fewer than the threshold.
         """
-        return await self._custody.alone(lambda: self._update(share, nonce, is_entitled=is_entitled))
+        return await self._custody.alone(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
 
     async def verify(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
         """Submit one new share. The last one puts the new key into effect. A wrong set restarts the verification.
@@ -105,11 +105,11 @@ class Rekey:
         The restart uses a new nonce, unless the rekey was started with a token: unauthenticated clients could otherwise
         keep changing the nonce.
         """
-        return await self._custody.alone(lambda: self._verify(share, nonce, is_entitled=is_entitled))
+        return await self._custody.alone(lambda: self._submit_verification_share(share, nonce, is_entitled=is_entitled))
 
     def verification(self) -> dict[str, Any]:
         """Return the progress of the verification. Raises BadRequest if no rekey is in progress."""
-        self._require_open()
+        self._require_unsealed()
         progress = self._progress
         if progress is None:
             raise BadRequest("no rekey configuration found")
@@ -123,8 +123,8 @@ class Rekey:
 
     async def restart_verification(self, *, is_entitled: bool = False) -> dict[str, Any]:
         """Discard the new shares submitted so far, and return the status with a new nonce. Raises like `cancel`."""
-        self._require_open()
-        await self._custody.alone(lambda: self._restart(is_entitled=is_entitled))
+        self._require_unsealed()
+        await self._custody.alone(lambda: self._restart_verification(is_entitled=is_entitled))
         return self.verification()
 
     def backup(self) -> dict[str, Any]:
@@ -148,25 +148,25 @@ class Rekey:
             await tx.commit()
 
     async def _begin(self, progress: RekeyProgress) -> None:
-        self._require_open()
+        self._require_unsealed()
         require_replaceable(self._progress, "rekey", is_entitled=progress.is_guarded)
         self.forget()
         self._progress = progress
 
-    async def _cancel(self, *, is_entitled: bool) -> None:
+    async def _cancel_rekey(self, *, is_entitled: bool) -> None:
         require_entitled(self._progress, is_entitled=is_entitled)  # under the lock, as the rekey may have changed
         self.forget()
 
-    async def _restart(self, *, is_entitled: bool) -> None:
+    async def _restart_verification(self, *, is_entitled: bool) -> None:
         require_entitled(self._progress, is_entitled=is_entitled)
         if self._progress is not None:
             self._progress.restart_verification(random_uuid())
 
-    async def _update(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
-        self._require_open()
+    async def _submit_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
+        self._require_unsealed()
         with refusals():
             check_share(share)
-            progress = self._started("recovery rekey" if self._is_recovery else "barrier rekey")
+            progress = self._require_started("recovery rekey" if self._is_recovery else "barrier rekey")
             authority = self._custody.authority()
             if authority == NO_PLAN:
                 raise CeremonyRefused("no recovery key found")
@@ -177,23 +177,23 @@ class Rekey:
         await self._authenticate(shares, authority.threshold)
         return await self._replace(progress)
 
-    async def _verify(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
-        self._require_open()
+    async def _submit_verification_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
+        self._require_unsealed()
         with refusals():
             check_share(share)
-            progress = self._started("rekey")
+            progress = self._require_started("rekey")
             shares = progress.offer_verification(nonce, share, is_vouched=is_entitled)
         if shares is None:
             return self.verification()
         try:
             key = join_key(shares, progress.order.plan.threshold)
         except ShareInvalid as error:
-            _begin_again(progress)
+            _reset_verification_nonce(progress)
             raise BadRequest(f"failed to compute key for verification: {error}") from error
         if not progress.matches(key):
-            _begin_again(progress)
+            _reset_verification_nonce(progress)
             raise BadRequest("rekey verification failed; incorrect key shares supplied")
-        await self._perform(key, progress.order.plan)
+        await self._commit_new_key(key, progress.order.plan)
         self.forget()
         return {"nonce": nonce, "complete": True}
 
@@ -237,7 +237,7 @@ class Rekey:
             recipients = await read_recipients(order.pgp_keys, order.plan.shares)
             given = await encrypt_shares(shares, recipients)
         if order.has_backup:
-            await self._keep_backup(progress, given)
+            await self._store_backup(progress, given)
         answer = {
             "nonce": progress.nonce,
             "complete": True,
@@ -249,11 +249,11 @@ class Rekey:
         if order.is_verified:
             progress.await_verification(new_key, random_uuid())
             return answer | {"verification_nonce": progress.verification_nonce}
-        await self._perform(new_key, order.plan)
+        await self._commit_new_key(new_key, order.plan)
         self.forget()
         return answer
 
-    async def _perform(self, new_key: bytes, plan: SharePlan) -> None:
+    async def _commit_new_key(self, new_key: bytes, plan: SharePlan) -> None:
         """Put the new key into effect in one commit, after which only the new shares work."""
         custody = self._custody
         if custody.guard is not custody.seal:  # the new keys would be wrapped by the wrong seal
@@ -269,19 +269,19 @@ class Rekey:
             records |= await custody.rebuild_verifier(root_key)
             await custody.barrier.keyring.rekey(root_key, records, await self._succeed(root_key))
 
-    async def _keep_backup(self, progress: RekeyProgress, given: Sequence[bytes]) -> None:
+    async def _store_backup(self, progress: RekeyProgress, given: Sequence[bytes]) -> None:
         keys = backup_by_fingerprint(progress.order.pgp_fingerprints, given)
         with refusals():
             with self._custody.barrier.view(BACKUP_PREFIX).transaction() as tx:
                 tx.put(self._backup, codec.pack({"nonce": progress.nonce, "keys": keys}))
             await tx.commit()
 
-    def _started(self, name: str) -> RekeyProgress:
+    def _require_started(self, name: str) -> RekeyProgress:
         if self._progress is None:
             raise CeremonyRefused(f"no {name} in progress")
         return self._progress
 
-    def _require_open(self) -> None:
+    def _require_unsealed(self) -> None:
         with refusals():
             self._custody.barrier.require_unsealed()
 
@@ -298,7 +298,7 @@ def require_entitled(under_way: RekeyProgress | RootGeneration | None, *, is_ent
         raise PermissionDenied("this was begun with a token, and takes a token to be ended")
 
 
-def _begin_again(progress: RekeyProgress) -> None:
+def _reset_verification_nonce(progress: RekeyProgress) -> None:
     """Restart the verification with a new nonce after wrong shares, unless the rekey was started with a token."""
     if not progress.is_guarded:
         progress.restart_verification(random_uuid())

@@ -98,7 +98,7 @@ class SealChange:
 
         Raises BadRequest or Unavailable; if that happens at the last share, all shares must be submitted again.
         """
-        return await self._custody.alone(lambda: self._update(share, nonce))
+        return await self._custody.alone(lambda: self._submit_share(share, nonce))
 
     async def _start(self, skip_nodes: frozenset[str]) -> dict[str, Any]:
         seal = self._staged.seal
@@ -117,7 +117,7 @@ class SealChange:
         log.info("seal change started", before=self._custody.seal.kind, after=seal.kind, seal=repr(seal))
         return self.status()
 
-    async def _update(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
+    async def _submit_share(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
         attempt = self._attempt
         if attempt is None:
             raise BadRequest(_NOT_STARTED)
@@ -135,11 +135,11 @@ class SealChange:
             return status, []
         with refusals("invalid key: "):
             held_key = join_key(shares, threshold)
-        await self._commit(attempt, held_key)
+        await self._commit_change(attempt, held_key)
         status |= {"complete": True, "seal_type": attempt.seal.kind}
         return status, await self._notify_nodes(attempt)
 
-    async def _commit(self, attempt: _Attempt, held_key: bytes) -> None:
+    async def _commit_change(self, attempt: _Attempt, held_key: bytes) -> None:
         """Verify the key, and replace all seal records in one commit. Everything else that can fail comes first."""
         custody, barrier = self._custody, self._custody.barrier
         replaced = self._read_wrapped_keys()

@@ -60,7 +60,7 @@ async def handle_peer_request(
     """Handle a request of `REQUEST_KINDS`. `catch_up` waits until this node has applied all acknowledged writes."""
     try:
         if request.header[KIND] == CHECK:
-            reason = await _check(request, custody, staged)
+            reason = await _check_seal(request, custody, staged)
         else:
             await catch_up()
             await staged.adopt_if_current()
@@ -70,7 +70,7 @@ async def handle_peer_request(
     return Answer({_RESULT: "failed" if reason else _OK}, reason.encode())
 
 
-async def _check(request: Forwarded, custody: Custody, staged: StagedSeal) -> str:
+async def _check_seal(request: Forwarded, custody: Custody, staged: StagedSeal) -> str:
     """Return why this node could not restart under the new seal, or an empty string."""
     seal = staged.seal or custody.seal  # a node that restarted with the new configuration has nothing staged
     not_reloaded = "" if staged.seal else " (no new seal is staged there: change its configuration and reload it)"

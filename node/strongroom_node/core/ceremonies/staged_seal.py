@@ -43,7 +43,7 @@ class StagedSeal:
             self._changed.clear()
             if self.seal is not None:
                 tasks.start("staged seal", self.seal.run)
-                tasks.start("seal adoption", self._poll)
+                tasks.start("seal adoption", self._poll_adoption)
             try:
                 await self._changed.wait()
             finally:
@@ -77,7 +77,7 @@ class StagedSeal:
         await self._use(seal)
         log.info("staged seal adopted", kind=seal.kind, seal=repr(seal))
 
-    async def _poll(self) -> None:
+    async def _poll_adoption(self) -> None:
         last_reason = ""
         while True:
             try:

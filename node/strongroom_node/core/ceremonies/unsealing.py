@@ -59,7 +59,7 @@ class Unsealing:
 
     def status(self) -> dict[str, Any]:
         """Return the threshold, share count, progress and nonce for the seal status."""
-        plan = self._plan()
+        plan = self._get_share_plan()
         progress = self._progress
         return {"t": plan.threshold, "n": plan.shares, "progress": progress.count, "nonce": progress.nonce}
 
@@ -71,7 +71,7 @@ class Unsealing:
         with refusals("invalid key: "):
             check_share(share)
         is_migration = await self._migration.admit(migrate=migrate)
-        threshold = self._plan().threshold
+        threshold = self._get_share_plan().threshold
         if threshold < 1:
             raise BadRequest("no recovery key found")
         with refusals("invalid key: "):
@@ -85,7 +85,7 @@ class Unsealing:
             raise BadRequest(f"invalid key: failed to compute combined key: {error}") from error
         with refusals("unable to retrieve stored keys: invalid key: failed to decrypt keys from storage: "):
             if self._newcomer is not None and not custody.is_initialized:
-                await self._enter(self._newcomer, key)
+                await self._join_cluster(self._newcomer, key)
             if custody.guard.stores_keys:
                 await custody.check_recovery_key(key)
             root_key = await custody.open_root(None if custody.guard.stores_keys else key)
@@ -111,7 +111,7 @@ class Unsealing:
         if not custody.seal.stores_keys:
             return None
         try:
-            await self._enter(newcomer, None)
+            await self._join_cluster(newcomer, None)
         except BaseException:
             self._newcomer = None
             raise
@@ -126,12 +126,12 @@ class Unsealing:
         if self._newcomer is not None:
             self._newcomer.give_up()
 
-    async def _enter(self, newcomer: Newcomer, unseal_key: bytes | None) -> None:
+    async def _join_cluster(self, newcomer: Newcomer, unseal_key: bytes | None) -> None:
         """Unwrap the join key and join the cluster. Raises UnwrapFailed for wrong shares."""
         await newcomer.enter(await self._custody.open_join_key(newcomer.wrapped_join_key, unseal_key))
         self._newcomer = None
 
-    def _plan(self) -> SharePlan:
+    def _get_share_plan(self) -> SharePlan:
         """Return the share plan in use, which is the inviting cluster's while this node is uninitialized."""
         newcomer = self._newcomer
         return self._custody.authority() if self._custody.is_initialized or newcomer is None else newcomer.plan
