@@ -171,7 +171,7 @@ class LeaseIntent:
             internal=dict(self._secret.internal),
             due=self._lease.issue_time + INTENT_SECONDS,
         )
-        await self._put(begun, write)
+        await self._store_lease(begun, write)
         self._begun = begun
 
     async def check(self) -> None:
@@ -183,7 +183,7 @@ class LeaseIntent:
     async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
         """Store the lease, replacing the intent if there is one."""
         secret = self._secret
-        await self._put(replace(self._lease, internal=dict(secret.internal)), write)
+        await self._store_lease(replace(self._lease, internal=dict(secret.internal)), write)
         secret.lease_id, secret.ttl = self._lease.id, self._lease.ttl
         return Response(data=data, secret=secret, warnings=list(self._warnings))
 
@@ -192,10 +192,10 @@ class LeaseIntent:
         with self._index.view.transaction() as tx:
             if self._begun is not None and self._is_untouched(tx):
                 self._index.drop(tx, self._begun)
-                self._write(tx, write)
+                self._write_engine_records(tx, write)
         await tx.commit()
 
-    async def _put(self, lease: Lease, write: Write | None) -> None:
+    async def _store_lease(self, lease: Lease, write: Write | None) -> None:
         with self._index.view.transaction() as tx:
             # Checked atomically with the write: disabling a mount revokes only the leases written before that.
             self._require_live()
@@ -204,13 +204,13 @@ class LeaseIntent:
             if self._begun is not None and not self._is_untouched(tx):
                 raise Unavailable(LOST)
             self._index.put(tx, lease, self._begun)
-            self._write(tx, write)
+            self._write_engine_records(tx, write)
         await tx.commit()
 
     def _is_untouched(self, tx: Transaction) -> bool:
         """Return whether the stored intent is unchanged, and so neither claimed nor revoked."""
         return self._begun is not None and tx.get("id/" + self.lease_id) == encode_lease(self._begun)
 
-    def _write(self, tx: Transaction, write: Write | None) -> None:
+    def _write_engine_records(self, tx: Transaction, write: Write | None) -> None:
         if write is not None:
             write(tx.at(self._own))

@@ -91,9 +91,9 @@ class LeaseStore:
         """
         lock = self._renewals.setdefault(lease_id, asyncio.Lock())
         async with lock:  # concurrent renewals could leave different expiries here and in the external system
-            return await self._renew(lease_id, increment, renew_secret, limits, prolong)
+            return await self._renew_lease(lease_id, increment, renew_secret, limits, prolong)
 
-    async def _renew(
+    async def _renew_lease(
         self,
         lease_id: str,
         increment: float,
@@ -196,12 +196,12 @@ class LeaseStore:
         while names := self._view.walk("id/" + prefix, after, PAGE):
             lease_ids = [folder + name for name in names]
             if sync or force:
-                await self._revoke_all(lease_ids, force=force)
+                await self._revoke_leases(lease_ids, force=force)
             else:
                 await self.revoke_later(*lease_ids)
             after = names[-1]
 
-    async def _revoke_all(self, lease_ids: list[str], *, force: bool) -> None:
+    async def _revoke_leases(self, lease_ids: list[str], *, force: bool) -> None:
         leases = [lease for lease_id in lease_ids if (lease := self.stored(lease_id)) is not None]
         await self._tokens.revoke(*(lease.token for lease in leases if lease.is_token))
         slots = asyncio.Semaphore(REVOCATIONS_AT_ONCE)

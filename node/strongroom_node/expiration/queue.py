@@ -80,12 +80,12 @@ class SystemQueue(Reach):
         for lease in self.waiting.values():
             if len(batch) == self.wanted(now):
                 break
-            if not batch or _group(lease) == _group(batch[0]):
+            if not batch or _get_batch_key(lease) == _get_batch_key(batch[0]):
                 batch.append(lease)
         for lease in batch:
             del self.waiting[lease.id]
         return batch
 
 
-def _group(lease: Lease) -> tuple[str, bool]:
+def _get_batch_key(lease: Lease) -> tuple[str, bool]:
     return lease.kind, lease.making is not None

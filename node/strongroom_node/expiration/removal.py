@@ -85,7 +85,7 @@ class Removal:
 
         Raises StorageError if this node cannot continue.
         """
-        claimed = await self._claim(intents, {}, exactly=True)
+        claimed = await self._claim_leases(intents, {}, exactly=True)
         await self._wait_for_creation(claimed)
         return claimed
 
@@ -100,10 +100,10 @@ class Removal:
         self._running.update((lease.id, done) for lease in seen)
         try:
             before: dict[str, Lease] = {}
-            current = await self._claim(seen, before, exactly=exactly)
+            current = await self._claim_leases(seen, before, exactly=exactly)
             if not has_waited:
                 await self._wait_for_creation(current)
-            errors = await self._take_back(current)
+            errors = await self._revoke_secrets(current)
             await self.forget(lease.id for lease, error in zip(current, errors, strict=True) if error is None)
             # After an outage the secret may be gone, so the revocation stays due, as it does after a crash.
             refused = [
@@ -111,7 +111,7 @@ class Removal:
                 for lease, error in zip(current, errors, strict=True)
                 if error is not None and not isinstance(error, OUTAGES) and lease.id in before
             ]
-            await self._leave(refused, before)
+            await self._restore_due_times(refused, before)
         finally:
             for lease in seen:
                 del self._running[lease.id]
@@ -122,7 +122,7 @@ class Removal:
                 raise error
         return {lease.id: error for lease, error in zip(current, errors, strict=True)}
 
-    async def _claim(self, seen: Sequence[Lease], before: dict[str, Lease], *, exactly: bool) -> list[Lease]:
+    async def _claim_leases(self, seen: Sequence[Lease], before: dict[str, Lease], *, exactly: bool) -> list[Lease]:
         """Claim the leases and return their current versions. Afterwards, no intent among them can be settled.
 
         Leases that were not due are scheduled soon, in case this node stops; `before` receives their old versions.
@@ -153,7 +153,7 @@ class Removal:
         if wait_seconds:
             await self._pause(wait_seconds)
 
-    async def _leave(self, refused: Sequence[Lease], before: Mapping[str, Lease]) -> None:
+    async def _restore_due_times(self, refused: Sequence[Lease], before: Mapping[str, Lease]) -> None:
         """Restore the previous due times of leases whose secrets could not be revoked."""
 
         def leave(tx: Transaction, lease: Lease) -> None:
@@ -164,7 +164,7 @@ class Removal:
 
     # --- engines
 
-    async def _take_back(self, leases: list[Lease]) -> list[Exception | None]:
+    async def _revoke_secrets(self, leases: list[Lease]) -> list[Exception | None]:
         """Revoke the secrets through their engine, and return each one's error, or None on success."""
         if len(leases) > 1:
             try:
@@ -175,9 +175,9 @@ class Removal:
                 return [error] * len(leases)
             except Exception:  # noqa: BLE001, S110  -- individual retries show which lease is at fault
                 pass
-        return list(await asyncio.gather(*(self._attempt(lease) for lease in leases)))
+        return list(await asyncio.gather(*(self._attempt_revocation(lease) for lease in leases)))
 
-    async def _attempt(self, lease: Lease) -> Exception | None:
+    async def _attempt_revocation(self, lease: Lease) -> Exception | None:
         try:
             async with asyncio.timeout(REMOVAL_SECONDS_MAX):
                 await self._secrets.revoke(lease)
@@ -209,7 +209,7 @@ class Removal:
             if gone and not force:
                 self._secrets.drop(tx, gone)
 
-        await self._in_slices(list(lease_ids), forget)
+        await self._change_in_slices(list(lease_ids), forget)
 
     async def failed(self, errors: Mapping[str, str]) -> None:
         """Record the errors of failed revocations, and schedule their retries."""
@@ -251,9 +251,9 @@ class Removal:
             for item in items:
                 change(tx, item)
 
-        await self._in_slices(items, each)
+        await self._change_in_slices(items, each)
 
-    async def _in_slices(self, items: Sequence[T], change: Callable[[Transaction, Sequence[T]], None]) -> None:
+    async def _change_in_slices(self, items: Sequence[T], change: Callable[[Transaction, Sequence[T]], None]) -> None:
         """Apply `change` to slices of the items, yielding to requests between slices."""
         commits = Commits(self._index.turns)
         for start in range(0, len(items), SLICE):

@@ -60,19 +60,19 @@ class Systems:
 
     def offer(self, lease: Lease) -> bool:
         """Queue a due lease. Return False if it has to be held in the store instead."""
-        queue = self._queues.setdefault(_key(lease), SystemQueue())
+        queue = self._queues.setdefault(_get_system_key(lease), SystemQueue())
         if not queue.has_room:
             return False
-        self._add(queue, lease)
+        self._enqueue_lease(queue, lease)
         return True
 
     async def offer_soon(self, lease: Lease) -> bool:
         """Wait briefly for capacity, then queue a due lease. Return False if it has to be held in the store."""
         if self._patience <= 0:
             return False
-        key, began = _key(lease), time.monotonic()
+        key, began = _get_system_key(lease), time.monotonic()
         queue = self._queues[key]
-        self._go_on(key, queue)
+        self._start_worker(key, queue)
         try:
             async with asyncio.timeout(QUICK_SECONDS):
                 while not queue.has_room and not queue.is_away:
@@ -83,7 +83,7 @@ class Systems:
         self._patience -= time.monotonic() - began
         return self.offer(lease)
 
-    def _add(self, queue: SystemQueue, lease: Lease) -> None:
+    def _enqueue_lease(self, queue: SystemQueue, lease: Lease) -> None:
         queue.waiting[lease.id] = lease
         self._known.add(lease.id)
 
@@ -107,10 +107,10 @@ class Systems:
         for name in self._index.view.list_page("held"):
             self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
-            self._go_on(key, queue)
+            self._start_worker(key, queue)
         self._patience = PATIENCE_SECONDS
 
-    def _go_on(self, key: str, queue: SystemQueue) -> None:
+    def _start_worker(self, key: str, queue: SystemQueue) -> None:
         if key not in self.running and queue.wanted(self._now()):
             self.running.begin(key, self._work(key, queue))
 
@@ -126,13 +126,13 @@ class Systems:
         try:
             while queue.wanted(self._now()):
                 if not queue.waiting:
-                    await self._refill(key, queue)
+                    await self._refill_queue(key, queue)
                 batch = queue.take(self._now())
                 if not batch:
                     is_empty = True
                     break
                 if intents := [lease for lease in batch if self._must_wait(lease)]:
-                    self.running.begin(f"{key}/intents", self._wait_out(intents))
+                    self.running.begin(f"{key}/intents", self._wait_for_intents(intents))
                     if not (batch := [lease for lease in batch if not self._must_wait(lease)]):
                         continue
                 try:
@@ -143,7 +143,7 @@ class Systems:
                     self._known.difference_update(lease.id for lease in batch)
                 if not results:
                     break  # all have just changed; the next scan finds those still due
-                await self._settle(queue, batch, results)
+                await self._record_results(queue, batch, results)
                 self._has_removed.set()
         except StorageError as error:
             _log.warning("expiration paused", error=type(error).__name__)
@@ -158,7 +158,7 @@ class Systems:
         making = lease.making
         return making is not None and making.wait_seconds > 0 and not (making.is_claimed and lease.id in self._waited)
 
-    async def _wait_out(self, intents: list[Lease]) -> None:
+    async def _wait_for_intents(self, intents: list[Lease]) -> None:
         """Wait for intents outside the queue; they stay due, and the next scan queues them again.
 
         Each crash leaves some. In the queue, each of them would stall all leases of its system for `wait_seconds`.
@@ -172,7 +172,7 @@ class Systems:
             self._known.difference_update(lease.id for lease in intents)
             self._index.forget(intents)
 
-    async def _refill(self, key: str, queue: SystemQueue) -> None:
+    async def _refill_queue(self, key: str, queue: SystemQueue) -> None:
         """Load held leases from the store into the queue. An unreadable lease is left to its entry in the due index."""
         limit = queue.wanted(self._now())
         folder, view = f"held/{key}", self._index.view
@@ -188,14 +188,14 @@ class Systems:
             if lease is None or not lease.is_held:
                 lost.append(name)
             elif not self.knows(lease.id):
-                self._add(queue, lease)
+                self._enqueue_lease(queue, lease)
         if lost:
             with view.transaction() as tx:
                 for name in lost:
                     tx.delete(f"{folder}/{name}")
             await tx.commit()
 
-    async def _settle(self, queue: SystemQueue, batch: list[Lease], results: Results) -> None:
+    async def _record_results(self, queue: SystemQueue, batch: list[Lease], results: Results) -> None:
         """Store the outcome of a batch. If every lease in it hit an outage, mark the system as unreachable."""
         silent = {lease_id for lease_id, error in results.items() if isinstance(error, OUTAGES)}
         self._waited -= results.keys() - silent
@@ -243,11 +243,11 @@ class Systems:
                 "system away, leases wait for it",
                 mount=lease.mount,
                 system=lease.system,
-                number=await self._held(_key(lease)),
+                number=await self._held(_get_system_key(lease)),
                 seconds=round(now - queue.away_since),
                 error=type(error).__name__,
             )
 
 
-def _key(lease: Lease) -> str:
+def _get_system_key(lease: Lease) -> str:
     return system_key(lease.mount_accessor, lease.system)

@@ -107,11 +107,11 @@ class TaskRunner:
             for entry in entries:
                 at, key = parse_due(entry)
                 if at > self._now():
-                    await self._move(moved)
+                    await self._reschedule_tasks(moved)
                     return at
                 if key not in self.running:
                     self._begin(entry, key, moved)
-            await self._move(moved)
+            await self._reschedule_tasks(moved)
             after = entries[-1]
         return None
 
@@ -130,9 +130,9 @@ class TaskRunner:
             moved[entry] = replace(task, at=self._now() + BUSY_SECONDS)
             return
         self._busy[system] += 1
-        self.running.begin(key, self._do(key, task, system))
+        self.running.begin(key, self._run_task(key, task, system))
 
-    async def _move(self, moved: dict[str, Task | None]) -> None:
+    async def _reschedule_tasks(self, moved: dict[str, Task | None]) -> None:
         """Reschedule tasks. None marks a stale index entry, which is deleted."""
         if not moved:
             return
@@ -144,7 +144,7 @@ class TaskRunner:
                     self._tasks.put(tx, parse_due(entry)[1], task)
         await tx.commit()
 
-    async def _do(self, key: str, task: Task, system: str) -> None:
+    async def _run_task(self, key: str, task: Task, system: str) -> None:
         accessor, kind, name = key.split("/", 2)
         try:
             after: Task | None
@@ -160,7 +160,7 @@ class TaskRunner:
                 _log.warning("task failed", task=key, attempts=attempts, error=type(error).__name__)
                 at, text = self._now() + retry_seconds(attempts), str(error)[:ERROR_CHARACTERS_MAX]
                 after = replace(task, at=at, attempts=attempts, error=text)
-            await self._settle(key, task, after)
+            await self._store_outcome(key, task, after)
         except StorageError as error:
             _log.warning("task paused", task=key, error=type(error).__name__)
         finally:
@@ -168,7 +168,7 @@ class TaskRunner:
             if not self._busy[system]:
                 del self._busy[system]
 
-    async def _settle(self, key: str, task: Task, after: Task | None) -> None:
+    async def _store_outcome(self, key: str, task: Task, after: Task | None) -> None:
         """Store a task's outcome, unless its engine has rescheduled it in the meantime."""
         with self._tasks.view.transaction() as tx:
             if tx.get("task/" + key) == encode_task(task):

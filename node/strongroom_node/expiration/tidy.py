@@ -34,7 +34,7 @@ class LeaseTidy:
             with self._index.view.transaction() as tx:
                 for lease_id in lease_ids:
                     try:
-                        changed += self._check(tx, lease_id, orphaned)
+                        changed += self._check_lease(tx, lease_id, orphaned)
                     except UNREADABLE:
                         _log.error("record cannot be read, left as it is", lease_id=lease_id)
             await tx.commit()
@@ -44,7 +44,7 @@ class LeaseTidy:
             after = lease_ids[-1]
         return changed + await self._links()
 
-    def _check(self, tx: Transaction, lease_id: str, orphaned: list[str]) -> int:
+    def _check_lease(self, tx: Transaction, lease_id: str, orphaned: list[str]) -> int:
         """Check and repair one lease. Return 1 if it was inconsistent, otherwise 0."""
         packed = tx.get("id/" + lease_id)
         if packed is None:

@@ -52,7 +52,7 @@ class ExpirationWorker:
 
     async def run(self) -> None:
         """Run until canceled. After a storage error, the round is retried a second later."""
-        self._index.listen(self._made)
+        self._index.listen(self._on_entry_added)
         self.take_over()
         has_retried = False
         try:
@@ -68,11 +68,11 @@ class ExpirationWorker:
                         await self._index.retry_irrevocable(lambda lease: not lease.due, self._now())
                         has_retried = True
                     next_at = await self.scan()
-                    await self._tidy_up()
+                    await self._run_pending_tidies()
                 except StorageError as error:
                     _log.warning("expiration paused", error=type(error).__name__)
                     next_at = self._now() + 1.0
-                await self._sleep(next_at)
+                await self._sleep_until_due(next_at)
                 await asyncio.sleep(max(0.0, began + ROUND_SECONDS - time.monotonic()))
         finally:
             self._index.listen(None)
@@ -109,7 +109,7 @@ class ExpirationWorker:
         """Revoke due tokens, and queue due leases for their systems. Return the next due time, or None."""
         first, next_at = "", None
         while True:
-            ended, next_at = await self._pass()
+            ended, next_at = await self._process_due_entries()
             if not ended or ended == first:
                 break  # a repeated entry could not even be rescheduled
             first = ended  # the leases of the revoked tokens are now due
@@ -117,15 +117,15 @@ class ExpirationWorker:
         times = (next_at, self.systems.next_at(), await self._tasks.scan())
         return min((at for at in times if at is not None), default=None)
 
-    async def _pass(self) -> tuple[str, float | None]:
+    async def _process_due_entries(self) -> tuple[str, float | None]:
         """Process the due entries once. Return the index key of the first due token, and the next due time."""
         first, after = "", ""
         while True:
             now = self._now()
             found = plan(self._index.page(BATCH + 1, now, after), now, BATCH)
             tokens = [due for due in found.due if due.token]
-            await self._end_tokens(tokens)
-            await self._end_secrets([due for due in found.due if not due.token])
+            await self._revoke_due_tokens(tokens)
+            await self._queue_due_secrets([due for due in found.due if not due.token])
             first = first or (tokens[0].key if tokens else "")
             if found.is_complete:
                 return first, found.next_at
@@ -134,7 +134,7 @@ class ExpirationWorker:
 
     # --- tokens
 
-    async def _end_tokens(self, dues: list[Due]) -> None:
+    async def _revoke_due_tokens(self, dues: list[Due]) -> None:
         stale, ended, damaged = [], [], []
         for due in dues:
             try:
@@ -148,7 +148,7 @@ class ExpirationWorker:
                 await self._tokens.revoke_orphan(due.token)
             else:
                 ended.append(due)
-        await self._forget(stale)
+        await self._delete_stale_entries(stale)
         if ended:
             await self._index.turns.next()
         try:
@@ -159,11 +159,11 @@ class ExpirationWorker:
                     await self._tokens.revoke(due.token)
                 except UNREADABLE:
                     damaged.append(due)
-        await self._set_aside(damaged)
+        await self._postpone_corrupt_entries(damaged)
 
     # --- secrets
 
-    async def _end_secrets(self, dues: list[Due]) -> None:
+    async def _queue_due_secrets(self, dues: list[Due]) -> None:
         stale, held, damaged = [], [], []
         for due in dues:
             if self.systems.knows(due.lease_id):
@@ -177,12 +177,12 @@ class ExpirationWorker:
                 stale.append(due)
             elif not self.systems.offer(lease) and not await self.systems.offer_soon(lease):
                 held.append(lease)
-        await self._forget(stale)
-        await self._set_aside(damaged)
+        await self._delete_stale_entries(stale)
+        await self._postpone_corrupt_entries(damaged)
         if held:
             await self.systems.hold(held)
 
-    async def _forget(self, stale: list[Due]) -> None:
+    async def _delete_stale_entries(self, stale: list[Due]) -> None:
         if not stale:
             return
         with self._index.view.transaction() as tx:
@@ -190,7 +190,7 @@ class ExpirationWorker:
                 self._index.forget_due(tx, due)
         await tx.commit()
 
-    async def _set_aside(self, damaged: list[Due]) -> None:
+    async def _postpone_corrupt_entries(self, damaged: list[Due]) -> None:
         """Postpone entries whose records are corrupt, so that they do not block other revocations.
 
         Once a record has been restored, `sys/leases/tidy` returns its lease to the correct due time.
@@ -206,18 +206,18 @@ class ExpirationWorker:
 
     # --- waiting
 
-    async def _tidy_up(self) -> None:
+    async def _run_pending_tidies(self) -> None:
         for what in list(self._tidying):
             removed = await (self._tokens.tidy() if what == "tokens" else self._tidy.run())
             _log.info("tidy finished", what=what, removed=removed)
             del self._tidying[what]
 
-    def _made(self, at: float) -> None:
+    def _on_entry_added(self, at: float) -> None:
         self._earliest = min(self._earliest, at)
         if at < self._sleeps_until:
             self._wake.set()
 
-    async def _sleep(self, next_at: float | None) -> None:
+    async def _sleep_until_due(self, next_at: float | None) -> None:
         now = self._now()
         until = min(now + IDLE_SECONDS_MAX, self._earliest, float("inf") if next_at is None else next_at)
         self._sleeps_until = until
