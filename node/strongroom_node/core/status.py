@@ -46,7 +46,7 @@ def health(
         "server_time_utc": int(parts.now()),
         "version": PRODUCT_VERSION,
         "enterprise": False,
-        "echo_duration_ms": 0,  # Vault's standbys measure these two; nodes here send no echo requests
+        "echo_duration_ms": 0,  # Vault's standbys measure these two; nodes here do not
         "clock_skew_ms": 0,
     }
     if auditing.writer.is_failing:
