@@ -209,6 +209,8 @@ def test_rekey_paths(strongroom, vault: FakeVault) -> None:
         (["-cancel", "-target=recovery"], "DELETE sys/rekey-recovery-key/init"),
         (["-backup-delete"], "DELETE sys/rekey/backup"),
         (["-backup-retrieve"], "GET sys/rekey/backup"),
+        (["-backup-retrieve", "-target=recovery"], "GET sys/rekey/recovery-key-backup"),
+        (["-backup-delete", "-target=recovery"], "DELETE sys/rekey/recovery-key-backup"),
         (["-status", "-verify"], "GET sys/rekey/verify"),
     ):
         strongroom("operator", "rekey", *words)

@@ -74,13 +74,12 @@ def _run_rekey(context: Context) -> int:
     flags = context.flags
     base = _select_base_path(context)
     step = "verify" if flags.on("verify") else "init"
+    backup = "recovery-key-backup" if _parse_target(context) == "recovery" else "backup"
     if flags.on("backup-delete"):
-        backup = "recovery-backup" if _parse_target(context) == "recovery" else "backup"
         context.call("Error deleting backed up keys", "DELETE", f"sys/rekey/{backup}")
         context.streams.line("Success! Deleted backed up keys (if they existed)")
         return OK
     if flags.on("backup-retrieve"):
-        backup = "recovery-backup" if _parse_target(context) == "recovery" else "backup"
         reply = context.call("Error retrieving rekey backed up keys", "GET", f"sys/rekey/{backup}")
         return print_secret(context, reply.secret())
     if flags.on("cancel"):
