@@ -52,7 +52,7 @@ def _compute_mac(key: bytes, text: str) -> str:
 def read_tag(value: str, key: bytes) -> Tag:
     """Parse a tag value. Raise ValueError unless it was signed with the role's key."""
     text, _, mac = value.rpartition(":")
-    if not hmac.compare_digest(mac.encode(), _compute_mac(key, text).encode()):
+    if not key or not hmac.compare_digest(mac.encode(), _compute_mac(key, text).encode()):
         raise ValueError("role tag signature verification failed")
     parts = dict(part.partition("=")[::2] for part in text.split(":")[2:])
     policies = parts.get("p")
