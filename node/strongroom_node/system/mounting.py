@@ -53,6 +53,7 @@ TUNE_FIELDS: dict[str, Field] = {
     "allowed_managed_keys": Ignored("Managed keys are not supported; engines store their own keys."),
     "delegated_auth_accessors": Ignored("No engine delegates logins; clients log in at the auth method."),
     "identity_token_key": Ignored("Plugin identity tokens are not supported; configure the engine with credentials."),
+    "force_no_cache": Ignored("It can be set only when the mount is enabled."),  # the CLI always sends false
 }
 
 _CONFIG_FIELDS: dict[str, Field] = {

@@ -118,3 +118,7 @@ async def test_a_setting_without_effect_gets_a_warning(node, kind, name, value):
     tuned = await node.ask("update", "sys/auth/one/tune", **{name: value})
     assert [warning.split()[0] for warning in (*enabled.warnings, *tuned.warnings)] == [name, name]
     assert await node.ask("update", "sys/auth/one/tune", **{name: type(value)()}) is None
+
+
+async def test_the_force_no_cache_that_the_cli_always_sends_causes_no_warning(node):
+    assert await node.ask("update", "sys/mounts/secret/tune", max_lease_ttl="1h", force_no_cache=False) is None
