@@ -1,4 +1,4 @@
-"""The key-value engine: version 1 keeps one value a path, version 2 keeps versions."""
+"""The KV secrets engine: version 1 stores one value per path, version 2 stores a version history."""
 
 from typing import Final
 

@@ -8,7 +8,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import derive_client_id
 
 ACTOR_CHARACTERS_MAX: Final = 256
-"""Longer display names are cut, so that a secret's record stays below its size limit."""
+"""Longer display names are truncated, so that a secret's record stays below its size limit."""
 
 
 class Author(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -1,4 +1,4 @@
-"""Keeps a caller's JSON exactly as it was written, with all digits and the order of keys."""
+"""Preserve a caller's JSON verbatim, including numeric precision and key order."""
 
 from typing import Any, Final
 
@@ -9,11 +9,11 @@ from strongroom_node.sdk.marks import count
 from strongroom_node.sdk.request import Request
 
 BODY_BYTES_MAX: Final = (1 << 20) - 64
-"""Vault's largest entry (1 MiB), less what the barrier adds."""
+"""Vault's maximum entry size (1 MiB), minus the barrier's overhead."""
 DEPTH_MAX: Final = 128
-"""How deep maps and lists may nest: far beyond honest secrets, and safe for every parser that reads them back."""
+"""Maximum nesting depth: far more than real secrets need, and safe for every parser that reads them back."""
 KEYS_MAX: Final = 10_000
-"""How many keys and list items one secret may hold, at all levels together."""
+"""Maximum number of keys and list items in one secret, summed over all levels."""
 
 
 class _Document(msgspec.Struct):
@@ -25,11 +25,11 @@ class _Document(msgspec.Struct):
 _decode_document = msgspec.json.Decoder(_Document).decode
 _encode = msgspec.json.Encoder().encode
 decode_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
-"""The members of a JSON object, their values unread. Of members with the same name the last one counts."""
+"""Decodes a JSON object's members without parsing their values. For duplicate names, the last one wins."""
 
 
 def versioned_body(request: Request) -> bytes:
-    """The JSON object under `data` of a KV v2 write. Raises BadRequest."""
+    """Return the JSON object under `data` in a KV v2 write. Raises BadRequest."""
     if "data" not in request.data:
         raise BadRequest("no data provided")
     value = request.data["data"]
@@ -44,7 +44,7 @@ def versioned_body(request: Request) -> bytes:
 
 
 def whole_body(request: Request) -> bytes:
-    """The JSON object that is a whole KV v1 write. Raises BadRequest."""
+    """Return the JSON object that forms the body of a KV v1 write. Raises BadRequest."""
     raw = request.body.strip(b" \t\r\n")
     if raw.startswith(b"{") and _is_text(raw):
         try:
@@ -56,10 +56,10 @@ def whole_body(request: Request) -> bytes:
 
 
 def checked(raw: bytes) -> bytes:
-    """The same bytes, if they keep the limits. Raises BadRequest."""
+    """Return the JSON unchanged, or raise BadRequest if it exceeds a size, depth or key limit."""
     if len(raw) > BODY_BYTES_MAX:
         raise BadRequest(f"the secret is larger than {BODY_BYTES_MAX} bytes")
-    # No document nests deeper than it has brackets, nor holds more members than it has commas and brackets.
+    # Counting brackets bounds the depth, and counting commas and brackets bounds the members, without parsing.
     brackets = count(raw, b"{", DEPTH_MAX + 1) + count(raw, b"[", DEPTH_MAX + 1)
     if brackets > DEPTH_MAX or count(raw, b",", KEYS_MAX + 1) + brackets > KEYS_MAX:
         _measure(raw)

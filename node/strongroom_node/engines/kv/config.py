@@ -1,4 +1,4 @@
-"""Version 2: the mount's configuration, and the answer to paths that lack their prefix."""
+"""KV v2: the mount's configuration, and the response for paths that lack a prefix such as `data/`."""
 
 from typing import Any, Final
 
@@ -18,7 +18,7 @@ from strongroom_node.sdk.timestamps import MICROSECONDS, micros
 
 
 async def read(engine: KVEngine, _request: Request) -> Response | None:
-    """The configuration."""
+    """Return the mount's configuration."""
     config = engine.config()
     return Response(
         data={
@@ -30,7 +30,7 @@ async def read(engine: KVEngine, _request: Request) -> Response | None:
 
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
-    """Set the fields that were given."""
+    """Update the configuration fields that the request provides."""
     changes: dict[str, Any] = {}
     if request.has("max_versions"):
         changes["max_versions"] = max_versions_of(request)
@@ -59,7 +59,7 @@ _COMMANDS: Final = {
 
 
 async def lacks_prefix(_engine: KVEngine, request: Request) -> Response | None:
-    """Tell the caller that this mount is versioned."""
+    """Respond with a 404 and a warning that this mount is versioned."""
     command = _COMMANDS.get(request.operation, "get")
     told = (
         "Invalid path for a versioned K/V secrets engine. See the API docs for the appropriate API endpoints to use. "

@@ -1,4 +1,4 @@
-"""The caller's own notes on a secret: a small map of text to text."""
+"""A secret's `custom_metadata`: a small map of strings that the caller defines."""
 
 from typing import Any, Final
 
@@ -14,7 +14,7 @@ _TEXT = Text()
 
 
 def texts(given: dict[str, Any]) -> dict[str, str]:
-    """The map with its scalars written out. Raises BadRequest for maps and lists as values."""
+    """Convert the map's scalar values to strings. Raises BadRequest if a value is a map or a list."""
     try:
         return {name: "" if value is None else str(_TEXT.coerce(value)) for name, value in given.items()}
     except FieldInvalid as error:
@@ -22,7 +22,7 @@ def texts(given: dict[str, Any]) -> dict[str, str]:
 
 
 def checked(custom: dict[str, str]) -> dict[str, str]:
-    """The same map, if it keeps the limits. Raises BadRequest naming every fault."""
+    """Return the map unchanged, or raise BadRequest with every limit that it violates."""
     if len(custom) > KEYS_MAX:
         raise BadRequest(_told(f"payload must contain at most {KEYS_MAX} keys, provided {len(custom)}"))
     faults = [fault for name, value in custom.items() for fault in _faults(name, value)]
@@ -32,7 +32,7 @@ def checked(custom: dict[str, str]) -> dict[str, str]:
 
 
 def merged(before: dict[str, str] | None, patch: dict[str, Any]) -> dict[str, str]:
-    """The map after a merge patch: null removes a key."""
+    """Apply a merge patch to the map; null removes a key."""
     kept = {name: value for name, value in (before or {}).items() if name not in patch}
     return {**kept, **texts({name: value for name, value in patch.items() if value is not None})}
 

@@ -36,7 +36,10 @@ _CAS = Int()
 
 
 def asked_version(engine: KVEngine, request: Request) -> tuple[Secret, int, Version]:
-    """The secret and the version that a read means; without a positive number the newest. Raises NotFound."""
+    """Return the secret and version that a read requests. Raises NotFound.
+
+    Without a positive version number, the latest version is selected.
+    """
     secret = engine.secret(path_to_read(request))
     if secret is None:
         raise NotFound
@@ -50,7 +53,7 @@ def asked_version(engine: KVEngine, request: Request) -> tuple[Secret, int, Vers
 
 
 def stored_data(engine: KVEngine, secret: Secret, number: int) -> bytes:
-    """The JSON of a version that is not gone. Raises NotFound if it was trimmed meanwhile."""
+    """Return the JSON of a readable version. Raises NotFound if the version was trimmed in the meantime."""
     body = engine.view.get(data_key(secret, number))
     if body is None:
         raise NotFound
@@ -58,7 +61,7 @@ def stored_data(engine: KVEngine, secret: Secret, number: int) -> bytes:
 
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
-    """One version's data and metadata; of one that is gone the metadata only."""
+    """Return a version's data and metadata, or only the metadata if the version is deleted or destroyed."""
     secret, number, version = asked_version(engine, request)
     metadata = secret.describe_version(number, version)
     if version.is_gone(engine.now()):
@@ -68,7 +71,7 @@ async def read(engine: KVEngine, request: Request) -> Response | None:
 
 
 def cas_of(request: Request) -> int | None:
-    """The version that the caller believes to be the newest, or None. Raises BadRequest."""
+    """Return the check-and-set version of the request, or None. Raises BadRequest."""
     options: dict[str, Any] | None = request.fields.get("options")
     if not options or "cas" not in options:
         return None
@@ -80,7 +83,7 @@ def cas_of(request: Request) -> int | None:
 
 
 def check_cas(config: Config, secret: Secret | None, cas: int | None) -> None:
-    """Raise BadRequest unless the write may go ahead."""
+    """Raise BadRequest if check-and-set is required but missing, or does not match the current version."""
     if cas is None:
         if config.cas_required or (secret is not None and secret.cas_required):
             raise BadRequest("check-and-set parameter required for this call")
@@ -89,19 +92,19 @@ def check_cas(config: Config, secret: Secret | None, cas: int | None) -> None:
 
 
 def tx_config(tx: Transaction) -> Config:
-    """The mount's configuration as a transaction sees it."""
+    """Read the mount's configuration within a transaction."""
     return tx.get_checked(CONFIG, record.decode_config) or _CONFIG_DEFAULT
 
 
 def tx_secret(tx: Transaction, path: str) -> Secret | None:
-    """A secret's record as a transaction sees it."""
+    """Read a secret's record within a transaction."""
     return tx.get_checked(METADATA + path, record.decode_secret)
 
 
 def put_version(
     tx: Transaction, path: str, config: Config, secret: Secret | None, body: bytes, now: int, author: Author
 ) -> Secret:
-    """Write a new version, and trim what is over the limit."""
+    """Write a new version, and delete the versions that exceed `max_versions`."""
     before = secret or new_secret(now)
     after, trimmed = record.add_version(config, before, now, author)
     tx.put(data_key(after, after.current), body)
@@ -116,7 +119,7 @@ def _newest(secret: Secret) -> dict[str, Any]:
 
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
-    """Add a version. Raises BadRequest if check-and-set does not let it."""
+    """Add a version. Raises BadRequest if check-and-set fails."""
     path, body, cas, now = path_to_write(request), versioned_body(request), cas_of(request), engine.now()
     with engine.view.transaction() as tx:
         config, secret = tx_config(tx), tx_secret(tx, path)
@@ -127,7 +130,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def patch(engine: KVEngine, request: Request) -> Response | None:
-    """Add a version that is the newest one after a merge patch. Raises NotFound if there is nothing to patch."""
+    """Add a version by applying a merge patch to the latest one. Raises NotFound if there is nothing to patch."""
     path, change, cas, now = path_to_write(request), versioned_body(request), cas_of(request), engine.now()
     with engine.view.transaction() as tx:
         config, secret = tx_config(tx), tx_secret(tx, path)
@@ -147,7 +150,7 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:
-    """Delete the newest version, so that it can be undeleted."""
+    """Soft-delete the latest version."""
     path, now = request.fields["path"], engine.now()
     if path.endswith("/"):
         return None
@@ -162,7 +165,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def again(engine: KVEngine, request: Request) -> Response | None:
-    """Answer a change that has happened: with the version that it added, as that is now. Raises NotFound."""
+    """Rebuild the response to a committed write from the current state of the version it added. Raises NotFound."""
     await changed(engine, request)
     if request.operation not in WRITES:
         return None
@@ -178,7 +181,7 @@ async def again(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def root(_engine: KVEngine, _request: Request) -> Response | None:
-    """Tell that the prefix alone is no secret."""
+    """Respond with a 404 and a warning that the bare prefix is not a secret."""
     return Response(warnings=["Non-listing operations on the root of a K/V v2 mount are not supported."], missing=True)
 
 

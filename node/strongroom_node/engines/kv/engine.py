@@ -1,4 +1,4 @@
-"""One KV mount, of either version, and where it keeps what."""
+"""A KV mount of either version, and its storage layout."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -19,15 +19,15 @@ CONFIG: Final = "config"
 METADATA: Final = "metadata/"
 VERSIONS: Final = "versions/"
 PLAIN: Final = "unversioned/"
-"""Secrets of version 1. Not shorter than `METADATA`: what fits here still fits there after an upgrade."""
+"""Prefix of KV v1 secrets. It is not shorter than `METADATA`, so every key still fits after an upgrade."""
 
 _CONFIG_DEFAULT: Final = Config()
-_ID_CHARACTERS: Final = 20  # 119 bits: nobody's secrets share a folder.
+_ID_CHARACTERS: Final = 20  # 119 bits: two secrets never share a storage prefix.
 _TRAILING_SLASH: Final = "cannot write to a path ending in '/'"
 
 
 def is_versioned(mount: Mount) -> bool:
-    """True for version 2. Raises BadRequest for a version that does not exist."""
+    """Return whether the mount is KV v2. Raises BadRequest for an unknown version."""
     version = (mount.options or {}).get("version", "")
     if version not in {"", "1", "2"}:
         raise BadRequest(f"unknown version {version!r} of the kv engine")
@@ -37,42 +37,42 @@ def is_versioned(mount: Mount) -> bool:
 class KVEngine(Engine):
     """A KV mount.
 
-    A versioned secret is a record at `metadata/<path>` and its data at `versions/<id>/<number>`; the id is random,
-    so that a secret which is made anew never meets data of its forerunner, and no path is too long for its tenth
-    version only.
+    A versioned secret has a record at `metadata/<path>` and data at `versions/<id>/<number>`. The ID is random, so a
+    recreated secret never sees the data of its predecessor, and a path cannot become too long when its version number
+    gains a digit.
     """
 
     def __init__(self, context: MountContext) -> None:
-        """Nothing is known yet of an upgrade; the first request looks."""
+        """Initialize the mount. The first request checks whether an upgrade is pending."""
         super().__init__(context)
         self.is_upgraded = False
         self.upgrading = asyncio.Lock()
 
     def now(self) -> int:
-        """Microseconds since the epoch."""
+        """Return the current time in microseconds since the epoch."""
         return micros(self.system.now())
 
     def config(self) -> Config:
-        """The mount's configuration."""
+        """Return the mount's configuration."""
         return self.view.get_checked(CONFIG, record.decode_config) or _CONFIG_DEFAULT
 
     def secret(self, path: str) -> Secret | None:
-        """A secret's record."""
+        """Return a secret's record, or None."""
         return self.view.get_checked(METADATA + path, record.decode_secret)
 
 
 def new_secret(now: int) -> Secret:
-    """A record without versions, with a folder of its own."""
+    """Create a record with no versions and a new random ID."""
     return Secret(id=random_base62(_ID_CHARACTERS), created=now, updated=now)
 
 
 def data_key(secret: Secret, number: int) -> str:
-    """Where a version's data are."""
+    """Return the storage key of a version's data."""
     return f"{VERSIONS}{secret.id}/{number}"
 
 
 def path_to_read(request: Request) -> str:
-    """The secret's path. Raises NotFound where no secret can be."""
+    """Return the secret's path. Raises NotFound if it is empty or ends with a slash."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
         raise NotFound
@@ -80,7 +80,7 @@ def path_to_read(request: Request) -> str:
 
 
 def path_to_write(request: Request) -> str:
-    """The secret's path. Raises BadRequest where no secret can be."""
+    """Return the secret's path. Raises BadRequest if it is empty or ends with a slash."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
         raise BadRequest(_TRAILING_SLASH)
@@ -88,7 +88,7 @@ def path_to_write(request: Request) -> str:
 
 
 def exists(engine: KVEngine, request: Request) -> bool:
-    """Whether a secret is there, if only as one of version 1 so far: a write is an update then, else a create."""
+    """Return whether the secret exists, even if not yet upgraded. This makes a write an update, not a create."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
         return False
@@ -96,13 +96,13 @@ def exists(engine: KVEngine, request: Request) -> bool:
 
 
 def keys_written(engine: KVEngine, request: Request) -> list[str]:
-    """What a change has written below the mount, if another node made it; see `Path.again`."""
+    """Return the mount-relative keys that the request wrote on another node; see `Path.again`."""
     prefix = engine.view.prefix
     return [key.removeprefix(prefix) for key in request.written if key.startswith(prefix)]
 
 
 async def changed(engine: KVEngine, request: Request) -> Response | None:
-    """Answer a change of a versioned secret that has happened and says nothing. Raises NotFound if it was another."""
+    """Rebuild the empty response to a committed KV v2 write. Raises NotFound if the keys belong to another write."""
     keys, path = keys_written(engine, request), request.fields["path"]
     if METADATA + path not in keys or PLAIN + path in keys:  # an upgrade writes both
         raise NotFound
@@ -110,12 +110,12 @@ async def changed(engine: KVEngine, request: Request) -> Response | None:
 
 
 def versioned_record(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
-    """Where the record of a secret is; each of its versions changes it, too."""
+    """Return the storage key of a KV v2 secret's record, which changes with every version."""
     return _record(METADATA, names["path"])
 
 
 def plain_record(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
-    """Where a secret of version 1 is."""
+    """Return the storage key of a KV v1 secret."""
     return _record(PLAIN, names["path"])
 
 

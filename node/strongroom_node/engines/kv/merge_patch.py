@@ -1,4 +1,4 @@
-"""JSON merge patch that keeps every digit of what a patch does not touch.
+"""JSON merge patch that preserves the numeric precision of untouched values.
 
 Source: RFC 7386 §2.
 """
@@ -15,9 +15,9 @@ _decode = msgspec.json.Decoder(float_hook=lambda digits: msgspec.Raw(digits.enco
 
 
 def merge_patch(target: bytes, patch: bytes) -> bytes:
-    """The target after the patch; both are one JSON value. Raises BadRequest if the patch nests too deeply.
+    """Apply a patch to a target; both are JSON values. Raises BadRequest if the patch nests too deeply.
 
-    Each is read and written once: what is worked on here holds up all other requests.
+    Each value is decoded once and the result is encoded once, because this work blocks the event loop.
     """
     return _encode(_merged(_decode(target), _decode(patch), 0))
 

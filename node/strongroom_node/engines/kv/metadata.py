@@ -1,4 +1,4 @@
-"""Version 2: a secret's metadata, and the list of secrets."""
+"""KV v2: secret metadata and listing."""
 
 import asyncio
 from collections.abc import Callable
@@ -37,13 +37,13 @@ _EXCLUDE_DELETED: Final = Bool("When listing, omit secrets whose current version
 
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
-    """Everything known of a secret but its data."""
+    """Return a secret's metadata."""
     secret = engine.secret(path_to_read(request))
     return None if secret is None else Response(data=secret.describe())
 
 
 def max_versions_of(request: Request) -> int:
-    """The limit that the caller gave. Raises BadRequest."""
+    """Return the request's `max_versions`. Raises BadRequest if it is out of range."""
     number = int(request.get("max_versions", 0))
     if not 0 <= number <= VERSIONS_MAX:
         raise BadRequest(f"max_versions must be between 0 and {VERSIONS_MAX}")
@@ -51,7 +51,7 @@ def max_versions_of(request: Request) -> int:
 
 
 def _changes(request: Request) -> dict[str, Any]:
-    """The fields of the record that the caller gave, but `custom`."""
+    """Return the record fields that the request sets, except `custom`."""
     changes: dict[str, Any] = {}
     if request.has("max_versions"):
         changes["max_versions"] = max_versions_of(request)
@@ -63,7 +63,7 @@ def _changes(request: Request) -> dict[str, Any]:
 
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
-    """Set the fields that were given; `custom_metadata` is replaced as a whole."""
+    """Update the fields that the request provides; `custom_metadata` is replaced entirely."""
     path, changes, now = path_to_write(request), _changes(request), engine.now()
     if request.has("custom_metadata"):
         changes["custom"] = custom_metadata.checked(custom_metadata.texts(request.get("custom_metadata"))) or None
@@ -77,7 +77,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def patch(engine: KVEngine, request: Request) -> Response | None:
-    """Merge the given fields; null resets one. Raises NotFound if there is no secret."""
+    """Merge the provided fields; null resets a field. Raises NotFound if the secret does not exist."""
     path, changes = path_to_write(request), _changes(request)
     resets: dict[str, Any] = {"max_versions": 0, "cas_required": False}
     changes.update({name: value for name, value in resets.items() if _is_null(request, name)})
@@ -96,7 +96,7 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def again(engine: KVEngine, request: Request) -> Response | None:
-    """Answer a change that has happened. Raises NotFound if it was another."""
+    """Rebuild the response to a committed write. Raises NotFound if the keys belong to another write."""
     await changed(engine, request)
     return _done(_changes(request), engine.config().cas_required)
 
@@ -119,7 +119,7 @@ def _done(changes: dict[str, Any], required_by_mount: bool) -> Response | None:
 
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:
-    """Remove the secret: its record and the data of all its versions."""
+    """Delete the secret's record and the data of all its versions."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
         return None

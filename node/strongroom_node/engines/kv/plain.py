@@ -1,4 +1,4 @@
-"""Version 1: a path holds one JSON object."""
+"""KV v1: each path stores one JSON object."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ from strongroom_node.sdk.response import Response, listing
 
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
-    """The object, with the duration it asks for."""
+    """Return the secret and its lease duration."""
     stored = engine.view.get(PLAIN + path_to_read(request))
     if stored is None:
         return None
@@ -32,7 +32,7 @@ async def read(engine: KVEngine, request: Request) -> Response | None:
 
 
 def _lease_seconds(engine: KVEngine, members: dict[str, msgspec.Raw]) -> int:
-    """`ttl`, or `lease`, of the object if it is a duration; else the mount's default."""
+    """Return the secret's `ttl` or `lease` value if it is a duration, otherwise the mount's default lease TTL."""
     raw = members.get("ttl", members.get("lease"))
     if raw is not None:
         value = msgspec.json.decode(raw)
@@ -45,7 +45,7 @@ def _lease_seconds(engine: KVEngine, members: dict[str, msgspec.Raw]) -> int:
 
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
-    """Put the whole body in place of what is there."""
+    """Replace the secret with the request body."""
     path = path_to_write(request)
     if not request.data:
         raise BadRequest("missing data fields")
@@ -57,7 +57,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:
-    """Remove the object; nothing below its path goes."""
+    """Delete the secret, but not the secrets below its path."""
     path: str = request.fields["path"]
     if path and not path.endswith("/"):
         with engine.view.transaction() as tx:
@@ -67,24 +67,24 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def again(engine: KVEngine, request: Request) -> Response | None:
-    """Answer a change that has happened. Raises NotFound if it was another."""
+    """Rebuild the response to a committed write. Raises NotFound if the keys belong to another write."""
     if keys_written(engine, request) != [PLAIN + request.fields["path"]]:
         raise NotFound
     return None
 
 
 async def list_keys(engine: KVEngine, request: Request) -> Response | None:
-    """Names one level below the path."""
+    """List the names one level below the path."""
     return listing(engine.view.list_page(PLAIN + request.fields["path"], *request.page))
 
 
 async def scan_keys(engine: KVEngine, request: Request) -> Response | None:
-    """All keys below the path."""
+    """List all keys below the path, recursively."""
     return listing(engine.view.walk(PLAIN + request.fields["path"], *request.page))
 
 
 def exists(engine: KVEngine, request: Request) -> bool:
-    """Whether a write replaces something."""
+    """Return whether the secret exists, which makes a write an update."""
     path: str = request.fields["path"]
     return bool(path) and not path.endswith("/") and engine.view.get(PLAIN + path) is not None
 

@@ -1,7 +1,7 @@
-"""The record of a versioned secret, and every decision about its versions. The data are stored apart from it.
+"""The record of a versioned secret, and the logic for its versions. Secret data is stored separately.
 
-Pure values: a decision takes a `Secret` and gives another. Times are microseconds since the epoch, durations
-microseconds, 0 meaning unset.
+The functions are pure: each takes a `Secret` and returns a new one. Timestamps are microseconds since the epoch,
+durations are microseconds, and 0 means unset.
 """
 
 from collections.abc import Callable, Mapping
@@ -14,18 +14,18 @@ from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 
 VERSIONS_DEFAULT: Final = 10
-"""How many versions are kept when neither the mount nor the secret says."""
+"""Number of versions retained if neither the mount nor the secret sets `max_versions`."""
 VERSIONS_MAX: Final = 10_000
 """The largest `max_versions`: a secret's record lists all its versions, and a record must stay below 1 MiB."""
 AUTHORS_MAX: Final = 500
-"""Authors stored for one secret. At 1,100 bytes each at most, they fit beside 10,000 versions of 32 bytes."""
+"""Maximum authors stored per secret. At up to 1,100 bytes each, they fit along with 10,000 versions of 32 bytes."""
 
 
-# The three records are stored as arrays, without names: new fields come last, with a default.
+# These three structs are encoded as arrays, without field names: add new fields last, with a default.
 
 
 class Config(msgspec.Struct, frozen=True, array_like=True):
-    """What `config` of a versioned mount sets. A negative `delete_after` forbids automatic deletion."""
+    """The `config` of a versioned mount. A negative `delete_after` disables automatic deletion."""
 
     max_versions: int = 0
     cas_required: bool = False
@@ -49,7 +49,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return 0 < self.deleted <= now
 
     def is_gone(self, now: int) -> bool:
-        """True if its data may not be read."""
+        """Return whether the version is deleted or destroyed."""
         return self.destroyed or 0 < self.deleted <= now
 
     def describe(self, authors: Mapping[int, dict[str, str]]) -> dict[str, Any]:
@@ -66,9 +66,9 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class Secret(msgspec.Struct, frozen=True, array_like=True):
     """A secret's record. `versions` holds every number from `first` to `current` without a gap.
 
-    `id` names the folder of its data. `oldest` is what Vault calls `oldest_version`: 0 until the versions first
-    reach their limit. `authors` stores each author once, because most secrets have few and each write rewrites the
-    whole record. An older node that rewrites it drops the authors together with all references to them.
+    `id` is part of the storage prefix of its data. `oldest` is Vault's `oldest_version`: 0 until the number of versions
+    first reaches the limit. `authors` stores each author once, because most secrets have few and each write rewrites
+    the entire record. An older node that rewrites the record drops the authors and all references to them.
     """
 
     id: str
@@ -86,16 +86,16 @@ class Secret(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def first(self) -> int:
-        """Number of the oldest version that is still listed."""
+        """Return the number of the oldest retained version."""
         return self.current - len(self.versions) + 1
 
     def version(self, number: int) -> Version | None:
-        """A version by its number, or None if it never was or was trimmed."""
+        """Return a version by number, or None if it never existed or was trimmed."""
         at = number - self.current + len(self.versions) - 1
         return self.versions[at] if 0 <= at < len(self.versions) else None
 
     def describe_version(self, number: int, version: Version) -> dict[str, Any]:
-        """What reads and writes of data tell of one version."""
+        """Describe a version for the response to a data read or write."""
         return {
             "created_time": format_micros(version.created),
             "custom_metadata": self.custom,
@@ -122,7 +122,10 @@ class Secret(msgspec.Struct, frozen=True, array_like=True):
 
 
 def deletion_time(config: Config, secret: Secret, now: int) -> int:
-    """When a version made or undeleted now will delete itself; 0 for never. The shorter period of the two holds."""
+    """Return the automatic deletion time of a version created or undeleted now; 0 means never.
+
+    If both the mount and the secret set a period, the shorter one applies.
+    """
     if config.delete_after < 0:
         return 0
     periods = [period for period in (config.delete_after, secret.delete_after) if period > 0]
@@ -130,7 +133,7 @@ def deletion_time(config: Config, secret: Secret, now: int) -> int:
 
 
 def versions_kept(config: Config, secret: Secret) -> int:
-    """How many versions the secret keeps: the larger limit of the two."""
+    """Return the number of versions to retain: the larger of the mount's and the secret's limit."""
     return max(config.max_versions, secret.max_versions) or VERSIONS_DEFAULT
 
 

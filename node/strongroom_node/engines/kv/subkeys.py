@@ -1,4 +1,4 @@
-"""Version 2: the shape of a secret without its values."""
+"""KV v2: the structure of a secret without its values."""
 
 from typing import Any
 
@@ -14,9 +14,9 @@ from strongroom_node.sdk.response import Response
 
 
 def shape(value: dict[str, Any], depth: int) -> dict[str, Any]:
-    """The map with null for every leaf, for an empty map, and for what lies below `depth` levels (0: no limit).
+    """Replace leaves, empty maps and everything below `depth` levels (0: unlimited) with null.
 
-    The limits on what is stored bound the recursion.
+    The nesting limit on stored secrets bounds the recursion.
     """
     return {
         name: shape(inner, depth - 1) if isinstance(inner, dict) and inner and depth != 1 else None
@@ -25,7 +25,7 @@ def shape(value: dict[str, Any], depth: int) -> dict[str, Any]:
 
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
-    """The keys of one version, null in place of every value."""
+    """Return the keys of a version, with null for every value."""
     secret, number, version = asked_version(engine, request)
     metadata = secret.describe_version(number, version)
     if version.is_gone(engine.now()):

@@ -1,7 +1,7 @@
-"""Upgrades a mount from version 1 to version 2: each secret becomes version 1 of a versioned secret.
+"""Upgrade a mount from KV v1 to v2: each secret becomes version 1 of a versioned secret.
 
-Nothing runs in the background. The first requests that meet an unfinished upgrade do a part of it each; a node that
-may not write raises NotActive from the transaction, and the request goes to the one that may.
+There is no background task. Each request that finds the upgrade unfinished performs part of it. On a standby, the
+transaction raises NotActive and the request is forwarded to the active node.
 """
 
 import time
@@ -22,7 +22,7 @@ STEP_SECRETS_MAX: Final = 256
 STEP_BYTES_MAX: Final = 2 << 20
 """One transaction: a few milliseconds on the event loop, and well below the largest transaction (8 MiB)."""
 REQUEST_SECONDS_MAX: Final = 0.5
-"""How long one request works on the upgrade before it tells its caller to come back."""
+"""Time that one request spends on the upgrade before it tells the caller to retry."""
 
 _UPGRADING: Final = (
     "Upgrading from non-versioned to versioned data. This backend will be unavailable for a brief period and will "
@@ -31,7 +31,7 @@ _UPGRADING: Final = (
 
 
 def versioned(handler: Handler) -> Handler:
-    """The handler, run only once nothing of version 1 is left. Raises BadRequest until then."""
+    """Wrap a handler so that it runs only after the upgrade is complete. Until then it raises BadRequest."""
 
     @wraps(handler)
     async def run(engine: KVEngine, request: Request) -> Response | None:
@@ -43,7 +43,7 @@ def versioned(handler: Handler) -> Handler:
 
 
 async def finish(engine: KVEngine, seconds_max: float = REQUEST_SECONDS_MAX) -> None:
-    """Upgrade as much as the time allows, or wait for the request that does. Raises BadRequest if something is left."""
+    """Upgrade until the deadline, or wait for the request that is upgrading. Raises BadRequest if secrets remain."""
     waited = engine.upgrading.locked()
     async with engine.upgrading:
         deadline = time.monotonic() + seconds_max
@@ -53,12 +53,12 @@ async def finish(engine: KVEngine, seconds_max: float = REQUEST_SECONDS_MAX) -> 
             with engine.view.transaction() as tx:
                 done = step(tx, engine.now())
             await tx.commit()
-            waited = done == 0  # all that is left is in flight for another request
+            waited = done == 0  # all remaining secrets are in flight in another request
         engine.is_upgraded = True
 
 
 def step(tx: Transaction, now: int) -> int:
-    """Upgrade the next secrets within one transaction; how many."""
+    """Upgrade the next batch of secrets in one transaction, and return their number."""
     paths = tx.walk(PLAIN, limit=STEP_SECRETS_MAX)
     done = size = 0
     for path in paths:

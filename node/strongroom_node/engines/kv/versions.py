@@ -1,4 +1,4 @@
-"""Version 2: deleting, undeleting and destroying chosen versions."""
+"""KV v2: deleting, undeleting and destroying specific versions."""
 
 from typing import Final
 
@@ -17,12 +17,12 @@ _INT = Int()
 
 
 class _Versions(StringList):
-    """A list of version numbers, or a text of them cut at commas."""
+    """Version numbers, as a list or a comma-separated string."""
 
     __slots__ = ()
 
     def coerce(self, value: object) -> object:
-        """Integers."""
+        """Convert the value to a list of integers."""
         return [_INT.coerce(item) for item in StringList.coerce(self, value)]
 
 
@@ -34,7 +34,7 @@ def _numbers(request: Request, message: str) -> set[int]:
 
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:
-    """Delete versions, so that they can be undeleted."""
+    """Soft-delete versions."""
     path, numbers, now = path_to_write(request), _numbers(request, "No version number provided"), engine.now()
     with engine.view.transaction() as tx:
         secret = tx_secret(tx, path)
@@ -47,7 +47,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def undelete(engine: KVEngine, request: Request) -> Response | None:
-    """Bring deleted versions back."""
+    """Restore soft-deleted versions."""
     path, numbers, now = path_to_write(request), _numbers(request, "No version number provided"), engine.now()
     with engine.view.transaction() as tx:
         secret = tx_secret(tx, path)
@@ -62,7 +62,7 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def destroy(engine: KVEngine, request: Request) -> Response | None:
-    """Remove versions' data for ever."""
+    """Permanently delete the data of versions."""
     path, numbers = path_to_write(request), _numbers(request, "no version number provided")
     with engine.view.transaction() as tx:
         secret = tx_secret(tx, path)
