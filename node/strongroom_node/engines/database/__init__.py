@@ -1,4 +1,4 @@
-"""The engine for databases: users that end by themselves, and passwords that change by themselves."""
+"""The database secrets engine: dynamic credentials and automatic password rotation."""
 
 from strongroom_node.engines.database import connections, credentials, roles, root, static_roles, unleased
 from strongroom_node.engines.database.engine import DatabaseEngine

@@ -1,4 +1,4 @@
-"""Configuring databases: `config/`, `reset/`, `reload/`."""
+"""Database connection endpoints: `config/`, `reset/` and `reload/`."""
 
 import os
 import ssl
@@ -94,9 +94,9 @@ _DETAILS: Final = tuple(
 
 
 def describe(config: Config) -> dict[str, Any]:
-    """A connection, without passwords and keys."""
+    """Describe a connection, omitting passwords and private keys."""
     details = {name: value for name in _DETAILS if (value := getattr(config, name)) or name == "connection_url"}
-    if config.max_connection_lifetime:  # Terraform reads this one as a text
+    if config.max_connection_lifetime:  # Terraform expects a string here
         details["max_connection_lifetime"] = format_duration(config.max_connection_lifetime)
     return {
         **{name: getattr(config, name) for name in (*_SHOWN, *_ROTATION_TIMES)},
@@ -134,7 +134,7 @@ def decide(before: Config | None, request: Request, *, may_decode: bool = True) 
 def _choose_credentials(
     url: ConnectionURL, request: Request, config: Config, *, may_decode: bool
 ) -> tuple[str, str | None]:
-    """Return the username, and the password if one is given. Those in the URL override the fields, as in Vault."""
+    """Return the username, and the password if provided. Values in the URL override the fields, as in Vault."""
     username, password = request.get("username", config.root.given.username), request.get("password")
     is_encoded = may_decode and url.password == PASSWORD and url.is_percent_encoded and config.disable_escaping
     # Earlier releases stored it literally. Decoding it now would overwrite the working password, or a rotated one.
@@ -147,7 +147,7 @@ def _choose_credentials(
 
 
 def _certificate_with_key(request: Request) -> dict[str, str]:
-    """What `tls_certificate_key` has, in fields of their own: a certificate is shown, and its key is not."""
+    """Split `tls_certificate_key` into two fields, because reads return the certificate but not the key."""
     text = request.get("tls_certificate_key", "")
     try:
         blocks = pem_blocks(text)
@@ -161,7 +161,7 @@ def _certificate_with_key(request: Request) -> dict[str, str]:
 
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Configure a connection, once a login has worked."""
+    """Create or update a connection, after a test login if `verify_connection` is set."""
     name, before = CONFIGS.key(request), CONFIGS.find(engine, request)
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
@@ -188,7 +188,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             at = now + REQUEST_SECONDS if config.root.next else next_rotation(*config.rotation_times, now)
             task = engine.system.task(ROTATE.name, name)
             if before and before.root == config.root and task and task.at <= now + SHOWN_SECONDS:
-                at = min(at or task.at, task.at)  # somebody may have read the password
+                at = min(at or task.at, task.at)  # `root-creds` may have disclosed the password
             engine.system.schedule(tx, ROTATE.name, name, at, name)
     await tx.commit()
     await engine.system.retry_removals(name)
@@ -205,12 +205,12 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 def _moved(before: Config | None, config: Config) -> str:
-    """A warning if a connection that has users leads to another server than it did."""
+    """Return a warning if a connection with existing users now points to a different server, otherwise ""."""
     if before is None:
         return ""
     try:
         old, new = (registry.load(each.plugin_name).read_url(each.connection_url).address for each in (before, config))
-    except BadRequest:  # an earlier release took that URL: this write may be what mends it
+    except BadRequest:  # an earlier release accepted that URL, and this write may be the fix
         return ""
     if not set(old.hosts).isdisjoint(new.hosts) or set(old.shown_hosts.split(",")) <= set(config.moved_from):
         return ""
@@ -222,13 +222,13 @@ def _moved(before: Config | None, config: Config) -> str:
 
 
 async def _verify(database: Database) -> None:
-    """Log in once. Raises BadRequest."""
+    """Test the login. Raises BadRequest if it fails."""
     try:
         session = await database.log_in()
     except RequestError as error:
         is_replaced = isinstance(error, PasswordWrong) and database.config.written
         reason = "; ".join([*error.messages, *([REPLACED] if is_replaced else [])])
-    except ssl.SSLCertVerificationError as error:  # an OSError whose number means something else
+    except ssl.SSLCertVerificationError as error:  # an OSError whose errno is not a system error code
         reason = f"its certificate is not trusted: {error.verify_message}"
     except OSError as error:
         number = error.errno or 0
@@ -240,7 +240,7 @@ async def _verify(database: Database) -> None:
 
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Forget a connection. Users that were made through it are still removed in time."""
+    """Delete a connection. Users created through it are still revoked when their leases expire."""
     name = CONFIGS.key(request)
     with engine.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
@@ -252,7 +252,7 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 async def _reset(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Close what is open to a database. The next change logs in again."""
+    """Close a connection's session and retry its pending revocations. The next operation reconnects."""
     engine.database(CONFIGS.key(request), even_removed=True)
     engine.forget(CONFIGS.key(request))
     await engine.system.retry_removals(CONFIGS.key(request))
@@ -260,7 +260,7 @@ async def _reset(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 async def _reload(engine: DatabaseEngine, request: Request) -> Response | None:
-    """The same for all databases of a kind."""
+    """Reset all connections that use a plugin."""
     kind = request.fields["plugin_name"]
     names = [name for name, config in CONFIGS.all(engine.view).items() if config.plugin_name == kind]
     for name in names:
@@ -277,7 +277,7 @@ PATHS = (
         write=_write,
         delete=_delete,
         has_create=True,
-        setting=False,  # read in another shape than it is written
+        setting=False,  # the read response differs in shape from the write request
         help="Configure the connection to a database.",
         list_help="List connections.",
     ),

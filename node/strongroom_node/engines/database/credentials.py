@@ -1,4 +1,4 @@
-"""Users that end with their lease: made, renewed, removed."""
+"""Dynamic credentials: create, renew and revoke leased database users."""
 
 import asyncio
 import time
@@ -25,25 +25,25 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 LATER_SECONDS: Final = 5.0
-"""The database lets users in for so long after their lease has ended, in case its clock is ahead."""
+"""Grace period between a lease's expiry and the user's expiry in the database, in case the database clock is ahead."""
 
 STEPS_MORE: Final = 2
-"""Beside the statements: the silence before them, and the commit."""
+"""Steps in addition to the statements: the idle time before them, and the commit."""
 
 AWAITED_STATEMENTS_MAX: Final = 16
-"""Removing an unfinished user delays other removals, so it waits for this many statements and otherwise runs twice."""
+"""Revoking an unfinished user delays other revocations, so it waits for at most this many statements, or runs twice."""
 
 AGAIN_SECONDS: Final = 600.0
-"""When a removal runs once more where the server may go on with a change that it should have ended."""
+"""Delay before a second revocation, for servers that may complete a change after it should have timed out."""
 
 
 def expiration(at: float) -> str:
-    """The end of a user as Vault writes it in statements."""
+    """Format a user's expiry time as Vault does for `{{expiration}}`, adding the grace period."""
     return time.strftime("%Y-%m-%d %H:%M:%S+0000", time.gmtime(at + LATER_SECONDS))
 
 
 async def _give(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Make a user. The order is that of `sdk/intents.py`."""
+    """Create a user, in the order of steps that `sdk/intents.py` describes."""
     name = ROLES.key(request)
     role, database = _allowed(engine, name)
     engine.system.connection(role.db_name).require()
@@ -66,7 +66,7 @@ async def _give(engine: DatabaseEngine, request: Request) -> Response | None:
     )
     mark = engine.mark + intent.lease_id
     if not is_random:
-        secret.internal["mark"] = mark  # there may be another user of this name
+        secret.internal["mark"] = mark  # another user may have the same name
         secret.internal["lease"] = intent.lease_id
     values = {"name": username, "password": password, "expiration": expiration(intent.expire_time)}
 
@@ -77,13 +77,13 @@ async def _give(engine: DatabaseEngine, request: Request) -> Response | None:
             raise BadRequest(f'1 error occurred:\n\t* user "{username}" already exists\n\n')
 
     def note(tx: Transaction) -> None:
-        if CONFIGS.get(tx, role.db_name) is None:  # deleted since, and not kept for the removal of this user
+        if CONFIGS.get(tx, role.db_name) is None:  # deleted meanwhile, and not retained to revoke this user
             raise BadRequest(f'the connection "{role.db_name}" was deleted')
         require_free(tx)
         tx.put(key, intent.lease_id.encode())
 
-    require_free(engine.view)  # a name that is taken costs the database no login
-    # The disks need some milliseconds, as does hashing if it is left to do; the database begins the change meanwhile.
+    require_free(engine.view)  # reject a duplicate name without a database login
+    # Storing the intent and any remaining hashing take milliseconds, so they overlap with the start of the change.
     creation = asyncio.ensure_future(_creation(engine, database, role, values, verifier))
     stored = asyncio.ensure_future(intent.begin(note))
     await _make(database, intent, creation, stored, mark, lambda tx: forget_users(tx, role.db_name, [username]))
@@ -97,7 +97,7 @@ async def _give(engine: DatabaseEngine, request: Request) -> Response | None:
 async def _creation(
     engine: DatabaseEngine, database: Database, role: Role, values: dict[str, str], verifier: str
 ) -> Change:
-    """The statements that make a user, and those that remove it if they fail in the middle."""
+    """Build the creation statements, and the rollback statements for a partial failure."""
     dialect = database.plugin.dialect
     change = await engine.filled(database, read(role.creation_statements, dialect), values, verifier)
     rollback = await engine.filled(database, read(role.rollback_statements, dialect), {"name": values["name"]})
@@ -112,9 +112,10 @@ async def _make(
     mark: str,
     forget: Write,
 ) -> None:
-    """Make the user. If certainly none was made, the intent is dropped, and `forget` with it.
+    """Create the user. If it was certainly not created, drop the intent and apply `forget` in the same write.
 
-    `creation` has the statements, and `stored` ends when the intent is stored: nothing lasts in the database before.
+    `creation` yields the statements. `stored` completes when the intent is durable; nothing is committed in the
+    database before that.
     """
     is_sent = False
     try:
@@ -127,7 +128,7 @@ async def _make(
             await ask("make", lambda session: session.make(change, mark))
     except RequestError as error:
         if not is_sent or isinstance(error, StatementRefused):
-            await asyncio.gather(creation, stored, return_exceptions=True)  # it may still be about to be stored
+            await asyncio.gather(creation, stored, return_exceptions=True)  # the write may still be in flight
             await intent.drop(forget)
         if isinstance(error, StatementRefused):
             text = "; ".join(error.messages)
@@ -136,7 +137,7 @@ async def _make(
 
 
 def _allowed(engine: DatabaseEngine, name: str) -> tuple[Role, Database]:
-    """A role, and the database that it may use. Raises BadRequest."""
+    """Return a role and its database. Raises BadRequest if the role is unknown, not allowed or has no statements."""
     role = ROLES.get(engine.view, name)
     if role is None:
         raise BadRequest(f"unknown role: {name}")
@@ -148,7 +149,7 @@ def _allowed(engine: DatabaseEngine, name: str) -> tuple[Role, Database]:
 
 
 def _to_remove(name: str, role: Role, username: str) -> dict[str, Any]:
-    """What the lease keeps: the role may be gone when the user is removed."""
+    """Return the lease data needed for revocation, because the role may have been deleted by then."""
     return {
         "username": username,
         "role": name,
@@ -159,7 +160,7 @@ def _to_remove(name: str, role: Role, username: str) -> dict[str, Any]:
 
 
 def _role_of(engine: DatabaseEngine, user: dict[str, Any]) -> Role | None:
-    """The role of a user, whose statements fit it; None if the role is gone, or is for another connection now."""
+    """Return a user's role, or None if the role was deleted or now uses another connection."""
     role = ROLES.get(engine.view, user["role"])
     return role if role is not None and role.db_name == user["db_name"] else None
 
@@ -168,7 +169,7 @@ def _role_of(engine: DatabaseEngine, user: dict[str, Any]) -> Role | None:
 
 
 async def _renew(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Say how long the lease may be renewed for."""
+    """Return the role's TTL limits for a renewal."""
     role = ROLES.get(engine.view, request.secret_data["role"])
     if role is None:
         raise BadRequest(f"error during renew: could not find role with name {request.secret_data['role']}")
@@ -176,7 +177,7 @@ async def _renew(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 async def _prolong(engine: DatabaseEngine, request: Request, expire_time: float) -> None:
-    """Give the user its new end in the database."""
+    """Update the user's expiry time in the database."""
     data = request.secret_data
     role, database = _role_of(engine, data), engine.database(data["db_name"], even_removed=True)
     given = () if role is None else role.renew_statements
@@ -188,7 +189,7 @@ async def _prolong(engine: DatabaseEngine, request: Request, expire_time: float)
             await ask("renew", lambda session: session.run(change))
 
 
-# --- removals
+# --- revocation
 
 
 async def _take_back(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -197,7 +198,7 @@ async def _take_back(engine: DatabaseEngine, request: Request) -> Response | Non
 
 
 async def _take_back_together(engine: DatabaseEngine, requests: Sequence[Request]) -> None:
-    """Remove users, in one batch for each connection where that is possible."""
+    """Revoke users, in one batch per connection where possible."""
     by_connection: dict[str, list[dict[str, Any]]] = {}
     for request in requests:
         by_connection.setdefault(request.secret_data["db_name"], []).append(request.secret_data)
@@ -240,12 +241,15 @@ async def _remove_batch(
 
 
 def _has_moved(database: Database, user: dict[str, Any]) -> bool:
-    """Return whether a user was created on another server. Leases of earlier releases do not name theirs."""
+    """Return whether a user was created on another server. Leases from earlier releases do not record the server."""
     return "hosts" in user and set(user["hosts"]).isdisjoint((*database.hosts, *database.config.moved_from))
 
 
 def _is_of_lease(source: StorageView | Transaction, connection: str, user: dict[str, Any]) -> bool:
-    """False for a name that another lease may have by now: its user was removed, and the node stopped right then."""
+    """Return whether the username still belongs to this lease.
+
+    Another lease may have reused the name if the node stopped right after it removed the user.
+    """
     lease_id = user.get("lease")
     return lease_id is None or source.get(user_key(connection, user["username"])) == lease_id.encode()
 

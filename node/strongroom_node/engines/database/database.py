@@ -1,4 +1,4 @@
-"""One database of a mount: the session on it, and whose turn it is to use it."""
+"""One database of a mount: its session, and the lock that serializes access to it."""
 
 import asyncio
 import time
@@ -22,35 +22,35 @@ from strongroom_node.sdk.rotation import Account
 T = TypeVar("T")
 
 ANSWER_SECONDS: Final = 10.0
-"""A request gets its answer within this time, whatever the database does."""
+"""Timeout for a client request's database work, including the wait for the session."""
 REMOVAL_SECONDS: Final = 50.0
-"""For removals, which nobody waits for. The lease store gives them a minute."""
+"""Timeout for revocations, which no client waits for. The lease store allows them one minute."""
 LOGIN_SECONDS: Final = 5.0
 IDLE_SECONDS: Final = 60.0
-"""A session without work is closed after this time."""
+"""An idle session is closed after this time."""
 
 
 class Ask(Protocol):
-    """Has the session of a change do one thing. `operation` is the word that it is counted under."""
+    """A callable that runs one operation on a change's session. `operation` is the label for metrics."""
 
     async def __call__(self, operation: str, work: Callable[[Session], Awaitable[T]]) -> T:
-        """Return what the session returns."""
+        """Run `work` on the session and return its result."""
 
 
 class Database:
-    """Changes a database through one session, one change after the other.
+    """Applies changes to a database serially, through one session.
 
-    Several at once would be in each other's way: two `GRANT`s on one table fail in PostgreSQL.
+    Concurrent changes would conflict: in PostgreSQL, two simultaneous `GRANT`s on one table fail.
     """
 
     def __init__(self, config: Config, plugin: Plugin, address: Address, connection: Callable[[], Connection]) -> None:
-        """Nothing is connected before there is a change. `connection` has what the node knows of the database."""
+        """Initialize without connecting. `connection` returns the node's health record for the database."""
         self.config = config
         self.plugin = plugin
         self._address = address
         self._connection = connection
         self._turn = asyncio.Lock()
-        self._check = asyncio.Lock()  # so there are never more than two sessions
+        self._check = asyncio.Lock()  # serializes test logins, so at most two sessions are open
         self._server: Server | None = None
         self._session: Session | None = None
         self._opened_at = self._used_at = 0.0
@@ -58,16 +58,16 @@ class Database:
 
     @property
     def shown(self) -> str:
-        """Who logs in where, for messages."""
+        """Return the user, database and hosts, for error messages."""
         return f"user={self.config.username} database={self._address.database}: {self._address.shown_hosts}"
 
     @property
     def hosts(self) -> list[str]:
-        """The servers of the connection URL, as `host:port`."""
+        """Return the servers of the connection URL, as `host:port`."""
         return [f"{host}:{port}" for host, port in self._address.hosts]
 
     async def server(self) -> Server:
-        """What is known of the server since somebody logged in; that is done if nobody has yet."""
+        """Return the server's properties from the last login, logging in first if necessary."""
         if self._server is None:
             async with self._in_turn(ANSWER_SECONDS) as deadline:
                 self._server = (self._session or await self._opened(deadline)).server
@@ -75,9 +75,9 @@ class Database:
 
     @asynccontextmanager
     async def change(self, seconds: float = ANSWER_SECONDS) -> AsyncIterator[Ask]:
-        """A change that has begun. The database ends it if it hears nothing for some seconds.
+        """Begin a change. The database aborts it if the session is idle for a few seconds.
 
-        Raises Unavailable if there is no turn in time, SystemAway or SystemRefused if the database lets nobody in.
+        Raises Unavailable if the wait for the session times out, and SystemAway or SystemRefused if the login fails.
         """
         async with self._in_turn(seconds) as deadline:
             session = await self._begun(deadline)
@@ -89,7 +89,7 @@ class Database:
 
     @asynccontextmanager
     async def _in_turn(self, seconds: float) -> AsyncIterator[float]:
-        """Wait for the turn, and have it; the time of the loop until which all has to be done."""
+        """Hold the session lock, and yield the deadline for the entire operation in event loop time."""
         deadline = asyncio.get_running_loop().time() + seconds
         with self._connection().waiting():
             try:
@@ -102,7 +102,7 @@ class Database:
         except StatementRefused:
             raise
         except BaseException:
-            self._drop()  # a change may still be open there
+            self._drop()  # a change may still be open on the server
             raise
         finally:
             self._used_at = time.monotonic()
@@ -118,21 +118,21 @@ class Database:
     # --- the session
 
     async def _begun(self, deadline: float) -> Session:
-        """The session, in which a change has begun. One that was lost, or takes no writes now, is replaced."""
+        """Begin a change and return its session. A disconnected or read-only session is replaced."""
         if self._session is not None and not self._is_old():
             try:
                 async with asyncio.timeout(LOGIN_SECONDS):
                     if await self._session.begin():
                         return self._session
             except (OSError, Unavailable, StatementRefused):
-                pass  # a new one shows why
+                pass  # the new session will report the cause
         session = await self._opened(deadline)
         if not await self._ask("login", deadline, session.begin()):
             raise SystemAway("the database takes no writes")
         return session
 
     async def _opened(self, deadline: float) -> Session:
-        """A new session in the place of the one before."""
+        """Open a new session to replace the current one."""
         self._drop()
         self._session = await self._ask("login", deadline, self.log_in())
         self._server = self._session.server
@@ -140,7 +140,7 @@ class Database:
         return self._session
 
     async def log_in(self) -> Session:
-        """A session of the connection's own user, whose password may be changing. Raises as `connect`."""
+        """Log in as the root user, trying the pending password too during a rotation. Raises as `connect` does."""
         root = self.config.root
         try:
             return await self.connect(root.given)
@@ -150,7 +150,7 @@ class Database:
             return await self.connect(Account(username=root.given.username, password=root.next))
 
     async def connect(self, account: Account) -> Session:
-        """A session of its own. Raises OSError, SystemAway or SystemRefused."""
+        """Open a separate session. Raises OSError, SystemAway or SystemRefused."""
         async with asyncio.timeout(LOGIN_SECONDS):
             return await self.plugin.connect(self._address, account.username, account.password, self.config.tls)
 
@@ -181,10 +181,10 @@ class Database:
             self._session.drop()
             self._session = None
 
-    # --- ends
+    # --- closing
 
     async def rest(self) -> None:
-        """Close a session that nobody has used for a while."""
+        """Close the session if it has been idle for `IDLE_SECONDS`."""
         if self._session is not None and time.monotonic() > self._used_at + IDLE_SECONDS and not self._turn.locked():
             async with self._turn:
                 session, self._session = self._session, None
@@ -192,7 +192,7 @@ class Database:
                     await session.close()
 
     def close(self) -> None:
-        """Let go of the session; a change that is under way goes on to its end first, as do those that wait."""
+        """Close the session once the change in flight and all queued changes have finished."""
         self._is_closed = True
         if not self._turn.locked():
             self._drop()

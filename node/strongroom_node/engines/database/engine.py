@@ -1,4 +1,4 @@
-"""One mount, and the databases that it is connected to."""
+"""A database mount and its open connections."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -20,35 +20,35 @@ from strongroom_node.sdk.rotation import Account, Passwords
 from strongroom_node.sdk.running import Running
 
 SENT_AS_IT_IS: Final = "password"
-"""The `password_authentication` of a connection that sends passwords themselves."""
+"""The `password_authentication` value that sends the password itself instead of a SCRAM verifier."""
 
 
 class NotConfigured(BadRequest):
-    """There is no connection of that name."""
+    """No connection with the requested name exists."""
 
 
 class DatabaseEngine(Engine):
-    """Makes users in databases. Only on the active node it is connected to any."""
+    """Manages database users. Only the active node keeps database sessions."""
 
     def __init__(self, context: MountContext) -> None:
-        """Nothing is connected before there is something to do."""
+        """Initialize the mount. Connections are opened on first use."""
         super().__init__(context)
         self._databases: dict[str, tuple[Config, Database]] = {}
         self._rotating: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._running = Running()
         self._next: tuple[str, str] | None = None
-        """A password by the default policy, with its verifier."""
+        """A pregenerated password under the default policy, with its SCRAM verifier."""
         self._is_closed = False
         self.resting: dict[str, str] = {}
-        """Static roles whose connection is not there for them any more, and the reason that the log has named."""
+        """Static roles whose connection is missing or no longer allows them, with the reason that was logged."""
 
     @property
     def mark(self) -> str:
-        """The marks of users begin so, with the id of the lease behind. Others may make users in the same database."""
+        """Return the prefix of user marks; the lease ID follows it. Other mounts may share the database."""
         return f"strongroom {self.mount.accessor} lease "
 
     def config(self, name: str, *, even_removed: bool = False) -> Config:
-        """A connection as it is configured. Raises NotConfigured for a name that is not."""
+        """Return a connection's configuration. Raises NotConfigured for an unknown name."""
         config = CONFIGS.get(self.view, name)
         if config is None and even_removed:
             config = REMOVED.get(self.view, name)
@@ -58,7 +58,7 @@ class DatabaseEngine(Engine):
         return config
 
     def database(self, name: str, *, even_removed: bool = False) -> Database:
-        """The database of a connection. Raises BadRequest for a name that is not configured."""
+        """Return the cached `Database` of a connection. Raises BadRequest for an unknown name."""
         config = self.config(name, even_removed=even_removed)
         known = self._databases.get(name)
         if known is None or known[0] != _of_session(config):
@@ -67,19 +67,19 @@ class DatabaseEngine(Engine):
             self._databases[name] = known
         known[1].config = config
         if self._is_closed:
-            self.forget(name)  # it serves this request, and closes behind it
+            self.forget(name)  # it serves this request and then closes
         return known[1]
 
     def connected(self, name: str, config: Config) -> Database:
-        """A database by a configuration that need not be stored. Raises BadRequest."""
+        """Create a `Database` from a configuration, which need not be stored. Raises BadRequest."""
         plugin = registry.load(config.plugin_name)
         address = plugin.read_url(config.connection_url).address
         return Database(config, plugin, address, lambda: self.system.connection(name))
 
-    # --- what requests need
+    # --- helpers for request handlers
 
     def require_policy(self, name: str) -> None:
-        """Raise BadRequest unless there is a password policy of this name, or none is named."""
+        """Raise BadRequest if the named password policy does not exist. An empty name is accepted."""
         try:
             if name:
                 self.system.generate_password(name)
@@ -92,11 +92,11 @@ class DatabaseEngine(Engine):
             await self.system.run_blocking(read, texts, registry.load(plugin_name).dialect)
 
     def new_password(self, credential_config: Mapping[str, str], config: Config) -> str:
-        """A password by the policy of a role, else by that of its connection."""
+        """Generate a password under the role's password policy, or else the connection's."""
         return self.system.generate_password(credential_config.get("password_policy", "") or config.password_policy)
 
     def new_user_password(self, credential_config: Mapping[str, str], config: Config) -> tuple[str, str]:
-        """The same for a new user, and its verifier if there is one already."""
+        """Return a password for a new user, and its SCRAM verifier if one was precomputed."""
         is_usual = not (credential_config.get("password_policy") or config.password_policy)
         if is_usual and self._next is not None:
             made, self._next = self._next, None
@@ -104,22 +104,22 @@ class DatabaseEngine(Engine):
         return self.new_password(credential_config, config), ""
 
     async def takes_verifier(self, database: Database) -> bool:
-        """Whether a database gets a verifier in the place of a password."""
+        """Return whether the database is sent a SCRAM verifier instead of the password."""
         is_sent = database.config.password_authentication == SENT_AS_IT_IS
         return not is_sent and (await database.server()).takes_verifier
 
     def make_next_password(self) -> None:
-        """Hash a password for the next user while nobody waits for it."""
+        """Generate and hash the next user's password in the background."""
         if self._next is None and "hashing" not in self._running and not self._is_closed:
             self._running.begin("hashing", self._hash_next())
 
     async def _hash_next(self) -> None:
         password = self.system.generate_password("")
-        with suppress(RequestError):  # too much waits for a thread
+        with suppress(RequestError):  # the thread pool's queue is full
             self._next = password, await self.system.run_blocking(scram_verifier, password)
 
     def rotating(self, name: str) -> asyncio.Lock:
-        """The lock of one rotation: a request and a task may want the same."""
+        """Return the lock for a rotation, which a request and a scheduled task may start concurrently."""
         return self._rotating.setdefault(name, asyncio.Lock())
 
     async def filled(
@@ -129,9 +129,9 @@ class DatabaseEngine(Engine):
         values: dict[str, str],
         verifier: str = "",
     ) -> Change:
-        """Statements about a user with their values. Where the server stores verifiers, it gets no password.
+        """Fill in a user's statements. A server that stores SCRAM verifiers gets a verifier instead of the password.
 
-        `verifier` is that of the password, if there is one already.
+        `verifier` is the password's precomputed verifier, if any.
         """
         password = values.get("password", "")
         if not (password and await self.takes_verifier(database)):
@@ -143,27 +143,27 @@ class DatabaseEngine(Engine):
         commands = tuple(statement.command for statement in statements)
         return Change(values["name"], texts, written, (password, verifier), commands=commands)
 
-    # --- ends
+    # --- closing
 
     def forget(self, name: str) -> None:
-        """Close what is open to a database; the next change opens it again."""
+        """Evict a connection from the cache and close its session. The next change reconnects."""
         known = self._databases.pop(name, None)
         if known is not None:
             known[1].close()
 
     async def close(self) -> None:
-        """Close everything."""
+        """Close all sessions."""
         self._is_closed = True
         for name in list(self._databases):
             self.forget(name)
 
     async def rest(self) -> None:
-        """Close sessions that nobody has used for a while."""
+        """Close idle sessions."""
         for _, database in list(self._databases.values()):
             await database.rest()
 
 
 def _of_session(config: Config) -> Config:
-    """What of a configuration a session depends on. A new password of its user does not end it."""
+    """Return the part of a configuration that a session depends on. A new root password keeps the session open."""
     user = Passwords(given=Account(username=config.username))
     return msgspec.structs.replace(config, root=user, allowed_roles=(), written=b"")

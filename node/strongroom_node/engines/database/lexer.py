@@ -38,7 +38,7 @@ class Dialect:
     identifier_quote: str
     tokens: re.Pattern[str]
     quotings: Mapping[str, Quoting]
-    """By the opening characters, in upper case."""
+    """Keyed by the opening characters, in upper case."""
     has_nested_comments: bool
 
 

@@ -1,4 +1,4 @@
-"""A database's own words about what it refuses, without the values that were put into the statements."""
+"""Redact the values that were substituted into statements from a database's error messages."""
 
 import re
 from collections.abc import Collection
@@ -7,15 +7,15 @@ from typing import Final
 HIDDEN: Final = "[…]"
 CHARACTERS_MAX: Final = 512
 MESSAGE_CHARACTERS_MAX: Final = 4096
-"""Of a message that is read; a longer one is hidden, since the time to find its quotes grows with the square."""
+"""Longer messages are redacted entirely, because the search for quotes takes quadratic time."""
 _QUOTED: Final = re.compile("(?s)(?<!\\w)(?:\"(.*?)\"|'(.*?)')(?!\\w)")
 _NEAR: Final = re.compile(r"(?s)(\bnear ')(.*)('(?: at line \d+)?\s*)$")
 
 
 def cleaned(message: str, written: str, known: Collection[str], secrets: Collection[str]) -> str:
-    """A message in which quoted words stay only if the operator wrote them, or if they are among the `known`.
+    """Redact secrets, and every quoted word that is neither in `written` nor in `known`.
 
-    `written` is the operator's text of the statements, `secrets` are the values that were put in.
+    `written` is the operator's statement text, and `secrets` are the substituted values.
     """
     for secret in sorted(filter(None, secrets), key=len, reverse=True):
         message = message.replace(secret, HIDDEN)
@@ -34,7 +34,7 @@ def cleaned(message: str, written: str, known: Collection[str], secrets: Collect
 
 
 def _until_value(rest: str, written: str) -> str:
-    """The rest of a statement, which MySQL repeats, up to the first value that was put in."""
+    """Truncate the statement fragment that MySQL echoes at the first substituted value."""
     low, high = 0, len(rest)
     while low < high:
         middle = (low + high + 1) // 2

@@ -1,4 +1,4 @@
-"""The records of a mount of databases."""
+"""The stored records of a database mount."""
 
 import hmac
 from collections.abc import Iterable
@@ -17,11 +17,11 @@ SALT_BYTES: Final = 16
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A connection: where the database is, who logs in there, and which roles may use it."""
+    """A connection: the database's address, its root credentials, and the roles that may use it."""
 
     plugin_name: str = ""
     connection_url: str = ""
-    """As it was given, with `{{password}}` in the place of a password."""
+    """The URL as provided, with the password replaced by `{{password}}`."""
     root: Passwords = Passwords(given=Account(username=""))
     allowed_roles: tuple[str, ...] = ()
     password_policy: str = ""
@@ -45,7 +45,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tls_server_name: str = ""
     tls_skip_verify: bool = False
     written: bytes = b""
-    """Salt and digest of the password that somebody gave last, once a rotation has replaced it."""
+    """Salt and digest of the last operator-provided password, set once a rotation has replaced it."""
     moved_from: tuple[str, ...] = ()
     """Former servers, as `host:port`, whose users the operator has declared to be moved or gone."""
     disable_automated_rotation: bool = False
@@ -53,46 +53,46 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def username(self) -> str:
-        """The user that makes the others."""
+        """Return the name of the root user, which creates the other users."""
         return self.root.given.username
 
     @property
     def rotation_times(self) -> tuple[float, str, float]:
-        """The period, schedule and window that apply to the password of the connection's user."""
+        """Return the period, schedule and window of root password rotation."""
         if self.disable_automated_rotation:
             return 0.0, "", 0.0
         return self.rotation_period, self.rotation_schedule, self.rotation_window
 
     @property
     def tls(self) -> TLSFiles:
-        """What the connection trusts and shows."""
+        """Return the connection's TLS settings."""
         return TLSFiles(
             self.tls_ca, self.tls_certificate, self.private_key, self.tls_server_name, takes_any=self.tls_skip_verify
         )
 
     def was_replaced(self, password: str) -> bool:
-        """Whether this is the password that was given last, and that a rotation has replaced."""
+        """Return whether this is the last operator-provided password and a rotation has replaced it."""
         return hmac.compare_digest(self.written, salted(password, self.written[:SALT_BYTES]))
 
     def rotated(self, root: Passwords) -> "Config":
-        """The connection after a step of a rotation."""
+        """Return the configuration after one step of a root rotation."""
         written = self.written
         if not written and root.given != self.root.given:
             written = salted(self.root.given.password, random_bytes(SALT_BYTES))
         return msgspec.structs.replace(self, root=root, written=written)
 
     def __repr__(self) -> str:
-        """Without passwords and keys."""
+        """Omit passwords and keys."""
         return f"<Config {self.plugin_name}>"
 
 
 def salted(password: str, salt: bytes) -> bytes:
-    """A salt, and the digest of a password with it."""
+    """Return the salt followed by the password's salted digest."""
     return salt + hmac.digest(salt, password.encode(errors="replace"), "sha256")
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How users are made that end by themselves. Statements are kept as they were given."""
+    """A role for dynamic credentials. Statements are stored as provided."""
 
     db_name: str = ""
     creation_statements: tuple[str, ...] = ()
@@ -107,7 +107,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A user, or two that take turns, whose password changes by itself."""
+    """A role for an existing user, or two alternating users, whose password is rotated automatically."""
 
     db_name: str = ""
     username: str = ""
@@ -123,17 +123,17 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 CONNECTIONS_MAX: Final = 1000
-"""Connections of a mount. Each one that is used keeps a session."""
+"""Maximum connections per mount. Each connection in use holds a session."""
 
 USERS: Final = "user/"
-"""`user/<connection>/<name>` has the lease of each user that was made, or is being made."""
+"""`user/<connection>/<name>` stores the lease ID of each user that exists or is being created."""
 
 REMOVED: Final = Records("removed/", Config)
-"""Deleted connections, as long as there are users to remove through them."""
+"""Deleted connections, retained until all their users are revoked."""
 
 
 def _config_changed(tx: Transaction, name: str, before: Config | None, after: Config | None) -> None:
-    """Keep a deleted connection for the removal of its users."""
+    """Retain a deleted connection while it has users to revoke."""
     if after is not None:
         tx.delete(REMOVED.folder + name)
     elif tx.list_page(USERS + name, limit=1):
@@ -146,12 +146,12 @@ STATIC: Final = Records("static/", StaticRole, count_max=ROLES_MAX)
 
 
 def user_key(connection: str, username: str) -> str:
-    """Where the lease of a user is noted. Names may have any characters."""
+    """Return the storage key of a user's lease ID. The username is percent-encoded, so it may have any characters."""
     return f"{USERS}{connection}/{quote(username, safe='')}"
 
 
 def forget_users(tx: Transaction, connection: str, usernames: Iterable[str]) -> None:
-    """Forget users that were removed, and with the last of them a deleted connection."""
+    """Delete the entries of revoked users, and a deleted connection's record along with its last user."""
     for username in usernames:
         tx.delete(user_key(connection, username))
     if REMOVED.get(tx, connection) is not None and not tx.list_page(USERS + connection, limit=1):

@@ -1,4 +1,4 @@
-"""Roles: how users are made that end with their lease."""
+"""Roles for dynamic credentials."""
 
 from contextlib import suppress
 from typing import Any, Final
@@ -18,7 +18,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, done_with_warning
 
 CREDENTIAL_TYPES: Final = ("password", "rsa_private_key", "client_certificate")
-"""Those that Vault knows. The databases here take passwords only."""
+"""Vault's credential types. The built-in plugins support only passwords."""
 
 STATEMENTS: Final = ("creation_statements", "revocation_statements", "renew_statements", "rollback_statements")
 
@@ -40,7 +40,7 @@ FIELDS: Final = {
 
 
 def checked_credentials(credential_type: str, config: dict[str, str]) -> None:
-    """Raise BadRequest for credentials that are not made here."""
+    """Raise BadRequest for an unsupported credential type or configuration."""
     if credential_type not in CREDENTIAL_TYPES:
         raise BadRequest(f'invalid credential_type "{credential_type}"')
     if credential_type != "password":
@@ -59,23 +59,23 @@ def _decide(before: Role | None, request: Request) -> Role:
 
 
 def describe(role: Role) -> dict[str, Any]:
-    """A role as it was written."""
+    """Describe a role for a read response."""
     shown = msgspec.structs.asdict(role)
     return {name: value for name, value in shown.items() if value or name not in {"credential_config", "reassign_to"}}
 
 
 class NotAllowed(BadRequest):
-    """The connection is not there for this role."""
+    """The connection's `allowed_roles` does not include the role."""
 
 
 def require_allowed(name: str, config: Config) -> None:
-    """Raise NotAllowed unless a connection is there for a role."""
+    """Raise NotAllowed unless the connection's `allowed_roles` includes the role."""
     if not matches_any(name, config.allowed_roles):
         raise NotAllowed(f'1 error occurred:\n\t* "{name}" is not an allowed role\n\n')
 
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Write a role. Its connection need not be there yet."""
+    """Create or update a role. Its connection need not exist yet."""
     role = _decide(ROLES.find(engine, request), request)
     if STATIC.get(engine.view, ROLES.key(request)) is not None:
         raise BadRequest("Role and Static Role names must be unique")

@@ -1,4 +1,4 @@
-"""The users that connections log in with: their passwords change too."""
+"""Root credentials of connections: rotating and reading them."""
 
 from typing import Final
 
@@ -13,7 +13,7 @@ from strongroom_node.sdk.rotation import Passwords
 from strongroom_node.sdk.tasks import TaskType
 
 SHOWN_SECONDS: Final = 3600.0
-"""A password that somebody has read changes after this time."""
+"""A root password is rotated this long after an operator reads it."""
 
 
 async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
@@ -34,7 +34,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
                     at = now + REQUEST_SECONDS if after.next else next_rotation(*current.rotation_times, now)
                     engine.system.schedule(tx, ROTATE.name, name, at, name)
             await tx.commit()
-            engine.database(name)  # requests that wait for their turn log in with what was just stored
+            engine.database(name)  # queued requests log in with the password just stored
 
         database = engine.database(name)
         rotation = Rotation(engine, database, config.root_rotation_statements, {}, store)
@@ -61,7 +61,7 @@ async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | No
 
 
 async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Show the password to an operator who needs it, and have it changed an hour later."""
+    """Return the root password to an operator, and schedule its rotation within an hour."""
     name = CONFIGS.key(request)
     config = CONFIGS.get(engine.view, name)
     if config is None:
@@ -69,7 +69,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     if config.hide_root:
         raise BadRequest("hide_root was set for this connection")
     task, at = engine.system.task(ROTATE.name, name), engine.system.now() + SHOWN_SECONDS
-    if task is None or task.at > at:  # who reads it again and again does not put the change off
+    if task is None or task.at > at:  # repeated reads must not postpone the rotation
         with engine.view.transaction() as tx:
             engine.system.schedule(tx, ROTATE.name, name, at, name)
         await tx.commit()

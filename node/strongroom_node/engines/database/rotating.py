@@ -1,4 +1,4 @@
-"""Changing the password of a user that exists already; see `sdk/rotation.py` for the order."""
+"""Rotate the password of an existing user; see `sdk/rotation.py` for the order of steps."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final
@@ -18,7 +18,7 @@ from strongroom_node.sdk.schedules import Schedule, ScheduleInvalid, read_schedu
 PERIOD_SECONDS_MIN: Final = 5
 
 REQUEST_SECONDS: Final = 60.0
-"""A request that changes a password ends sooner. If its node does so before, a task goes on with what it began."""
+"""Upper bound on a rotation request. If the node fails during the request, a task resumes after this delay."""
 
 
 class OutcomeUnknown(BadRequest):
@@ -43,7 +43,7 @@ class Rotation:
         policy: Mapping[str, str],
         store: Store,
     ) -> None:
-        """`statements` change a password, by default those of the plugin; `store` writes the record."""
+        """Prepare a rotation. Empty `statements` select the plugin's default; `store` writes the record."""
         self.warning = ""
         """Set if the rotation succeeded with a problem."""
         self._store = store
@@ -133,7 +133,7 @@ def _outcome_unknown(cause: str) -> OutcomeUnknown:
 
 
 def with_one_kind_of_times(record: Struct, request: Request) -> Struct:
-    """A record without a period if the request gives a schedule, and the reverse. Raises BadRequest for both."""
+    """Clear the period if the request sets a schedule, and vice versa. Raises BadRequest if it sets both."""
     schedule, period = request.get("rotation_schedule", ""), request.get("rotation_period", 0.0)
     if schedule and period:
         raise BadRequest("mutually exclusive fields rotation_period and rotation_schedule were both specified")
@@ -145,7 +145,7 @@ def with_one_kind_of_times(record: Struct, request: Request) -> Struct:
 
 
 def schedule_of(line: str, window: float, now: float) -> Schedule | None:
-    """The schedule of a cron line, None for an empty one. Raises BadRequest."""
+    """Parse a cron expression, or return None if it is empty. Raises BadRequest."""
     try:
         return read_schedule(line, window, now) if line else None
     except ScheduleInvalid as error:
@@ -153,7 +153,7 @@ def schedule_of(line: str, window: float, now: float) -> Schedule | None:
 
 
 def next_window(line: str, window: float, passwords: Passwords, now: float) -> float | None:
-    """When a rotation is next that has missed its window; None if it may be done now, or has begun."""
+    """Return the next scheduled time if the window is closed, or None if the rotation may run now or has begun."""
     if not line or passwords.next:
         return None
     schedule = Schedule(line, window)
@@ -161,7 +161,7 @@ def next_window(line: str, window: float, passwords: Passwords, now: float) -> f
 
 
 def next_rotation(period: float, line: str, window: float, now: float) -> float:
-    """When the next rotation is, in Unix seconds; 0 for never."""
+    """Return the time of the next rotation in Unix seconds; 0 means never."""
     if line:
         return Schedule(line, window).next_time(now)
     return now + period if period else 0.0

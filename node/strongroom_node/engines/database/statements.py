@@ -1,4 +1,4 @@
-"""Operators' SQL statements, and how names and passwords are written into their placeholders."""
+"""Operator-defined SQL statements, and the escaping of values for their placeholders."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -26,7 +26,7 @@ __all__ = ["MYSQL", "POSTGRESQL", "Dialect", "Statement", "StatementInvalid", "S
 
 STATEMENTS_MAX: Final = 1000
 CHARACTERS_MAX: Final = 65_536
-"""Limits of one field. Every lease stores its role's revocation statements."""
+"""Limits per field. Every lease stores its role's revocation statements."""
 
 PLACEHOLDERS: Final = ("name", "username", "password", "expiration")
 
@@ -45,12 +45,12 @@ class Statement:
 
     @property
     def text(self) -> str:
-        """What the operator wrote, without the placeholders."""
+        """Return the operator's text without the placeholders."""
         return " ".join(piece for piece in _flatten(self.pieces) if isinstance(piece, str))
 
     @property
     def placeholders(self) -> list[Placeholder]:
-        """The placeholders outside comments, including unknown ones."""
+        """Return the placeholders outside comments, including unknown ones."""
         return [piece for piece in _flatten(self.pieces) if isinstance(piece, Placeholder)]
 
     def fill(self, values: Mapping[str, str], verifier: str = "") -> str:
@@ -123,7 +123,7 @@ def _parse(texts: tuple[str, ...], dialect: Dialect) -> tuple[Statement, ...]:
 
 
 def _decode(text: str) -> list[str]:
-    """Return the text itself, or the texts of a JSON array; either may be in base64."""
+    """Decode a field value: one SQL string or a JSON array of strings, either optionally in base64."""
     try:
         plain = decode_base64(text.strip()).decode()
     except (Base64Invalid, UnicodeDecodeError):
@@ -135,13 +135,13 @@ def _decode(text: str) -> list[str]:
 
 
 class Statements(Field):
-    """Statements as they are given: one text, or an array."""
+    """A field of SQL statements: one string, or an array of strings."""
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "array", "items": {"type": "string"}}
 
     def coerce(self, value: Any) -> Any:
-        """A list of texts, which may have commas in them."""
+        """Convert the value to a list of strings, without splitting at commas."""
         if isinstance(value, (list, tuple)):
             return [str(Text.coerce(_TEXT, item)) for item in value]
         if isinstance(value, str):

@@ -1,4 +1,4 @@
-"""Static roles: users that exist already, whose passwords change by themselves."""
+"""Static roles: existing database users whose passwords are rotated automatically."""
 
 import asyncio
 from typing import Any, Final
@@ -56,7 +56,7 @@ WAIT_SECONDS: Final = 2.0
 LOOK_SECONDS: Final = 0.05
 
 ALLOWED_SECONDS: Final = 3600.0
-"""After how long a role is looked at again that is not allowed any more, or whose connection was deleted."""
+"""Retry interval for a role that its connection no longer allows, or whose connection was deleted."""
 
 _log = structlog.get_logger("database")
 
@@ -79,20 +79,20 @@ def _decide(before: StaticRole | None, request: Request) -> StaticRole:
 
 
 def _require_usable(name: str, role: StaticRole, config: Config) -> None:
-    """Raise NotAllowed, or BadRequest for a role that would change the password which the connection logs in with."""
+    """Raise NotAllowed if the connection does not allow the role, or BadRequest if the role names the root user."""
     require_allowed(name, config)
     if config.username in {role.username, role.second_username}:
         raise BadRequest("the user of the connection itself cannot be that of a static role: see rotate-root")
 
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Write a role. One that is new to its database is there once its first rotation has worked."""
+    """Create or update a role. If the database rejects the initial rotation, the write is reverted."""
     role = _decide(STATIC.find(engine, request), request)
     if config := CONFIGS.get(engine.view, role.db_name):
         await engine.preload_statements(config.plugin_name, role.rotation_statements)
     name, now = STATIC.key(request), engine.system.now()
     with engine.view.transaction() as tx:
-        before = STATIC.get(tx, name)  # with the password that a rotation may just have stored
+        before = STATIC.get(tx, name)  # includes a password that a rotation may just have stored
         role = _decide(before, request)
         if ROLES.get(tx, name) is not None:
             raise BadRequest("Role and Static Role names must be unique")
@@ -120,7 +120,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         except OutcomeUnknown:
             raise
         except BadRequest as error:
-            await _replace(engine, name, before)  # the database has refused: nothing has changed there
+            await _replace(engine, name, before)  # the database rejected the rotation and is unchanged
             raise BadRequest(f"1 error occurred:\n\t* {'; '.join(error.messages)}\n\n") from None
     if is_new and role.second_username:
         warnings.append(await _difference(database, role))
@@ -129,13 +129,13 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 async def _difference(database: Database, role: StaticRole) -> str:
-    """A warning if two users that take turns are not members of the same roles, as far as the database shows it."""
+    """Return a warning if the two alternating users have different role memberships, as far as these are readable."""
     names = role.username, role.second_username
     try:
         async with database.change() as ask:
             found = await ask("list", lambda session: session.memberships(names))
     except RequestError:
-        return ""  # the role is stored, and that is what was asked for
+        return ""  # the role is stored, so the request has succeeded
     first, second = ({group for user, group in found if user == name} for name in names)
     if first == second:
         return ""
@@ -144,13 +144,13 @@ async def _difference(database: Database, role: StaticRole) -> str:
 
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Leave the user alone from now on."""
+    """Delete the role and stop its rotations. The database user is not changed."""
     await _replace(engine, STATIC.key(request), None)
     return None
 
 
 async def _replace(engine: DatabaseEngine, name: str, role: StaticRole | None) -> None:
-    """Store another record in the place of a role, or forget it."""
+    """Replace a role's record and reschedule its rotation, or delete both if `role` is None."""
     with engine.view.transaction() as tx:
         before = STATIC.get(tx, name)
         if before is not None:
@@ -165,7 +165,10 @@ def _next(role: StaticRole, now: float) -> float:
 
 
 def _next_after_write(role: StaticRole, now: float) -> float:
-    """A period counts from the last change: a role that is written again and again has its password changed too."""
+    """Return the next rotation time after a role is written.
+
+    A period counts from the last rotation, so repeated writes cannot postpone it.
+    """
     if role.passwords.next:
         return now + REQUEST_SECONDS
     return _next(role, now) if role.rotation_schedule else max(now, _next(role, role.passwords.changed_at))
@@ -207,7 +210,10 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
 
 
 async def _due(engine: DatabaseEngine, name: str) -> float | None:
-    """The task: one whose window is over waits for the next, and one without a connection until it has one."""
+    """Run the scheduled rotation and return the time of the next attempt.
+
+    A missed window defers it to the next window. A missing or disallowed connection is retried later.
+    """
     role, now = STATIC.get(engine.view, name), engine.system.now()
     if role is None:
         return None
@@ -236,7 +242,7 @@ async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | No
 
 
 def describe(role: StaticRole) -> dict[str, Any]:
-    """A role, without passwords."""
+    """Describe a role, omitting passwords."""
     return {
         "credential_type": role.credential_type,
         "db_name": role.db_name,
@@ -257,7 +263,7 @@ def _when(role: StaticRole) -> dict[str, Any]:
 
 
 async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
-    """The user and its password. While that changes, what was right a moment ago may be wrong in the next."""
+    """Return the current credentials. During a rotation, wait briefly, because the password is about to change."""
     role = STATIC.find(engine, request)
     deadline = asyncio.get_running_loop().time() + WAIT_SECONDS
     while role is not None and _is_changing(engine, STATIC.key(request), role):
@@ -280,7 +286,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 def _is_changing(engine: DatabaseEngine, name: str, role: StaticRole) -> bool:
-    """True if the password that is given out changes now, and not only when the database answers again."""
+    """Return whether the current password is being replaced now, as opposed to awaiting a retry after a failure."""
     if role.passwords.changed_at and (not role.passwords.next or role.passwords.other is not None):
         return False
     task = engine.system.task(ROTATE.name, name)

@@ -1,4 +1,4 @@
-"""Users of a database that were made here and have no lease: after a restored snapshot, or a forced revocation."""
+"""Users that this mount created but that have no lease, after a snapshot restore or a forced revocation."""
 
 from os.path import commonprefix
 from typing import Final
@@ -18,13 +18,14 @@ USERS_MAX: Final = 10_000
 
 
 async def _find(engine: DatabaseEngine, connection: str, database: Database) -> list[str]:
-    """Their names. Where users have no marks, all are taken for ours that are named as ours would be.
+    """Return the names of users without a lease.
 
-    If the template begins with a value, any name could be ours: then only those count that are noted here.
+    On a database without marks, every user whose name has the template's fixed prefix counts as ours. If the template
+    has no fixed prefix, any name could match, so only users recorded in this mount count.
     """
     template, now = database.config.username_template, engine.system.now()
     names = [new_name(template, database.plugin, part, part, now).name for part in "abcdefgh"]
-    begin = commonprefix(names)  # noqa: RUF071  -- these are no paths
+    begin = commonprefix(names)  # noqa: RUF071  -- these are not paths
     async with database.change() as ask:
         marks = await ask("list", lambda session: session.marked(engine.mark, begin, USERS_MAX))
     leases = {
@@ -44,7 +45,7 @@ async def _list(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 def _is_lost(engine: DatabaseEngine, connection: str, name: str) -> bool:
-    """Whether a user is noted whose lease was forgotten. If the database has it no more, the name is taken for good."""
+    """Return whether a recorded user has no lease. Its entry blocks the name even if the database user is gone."""
     noted = engine.view.get(user_key(connection, name))
     return noted is not None and not engine.system.has_lease(noted.decode())
 

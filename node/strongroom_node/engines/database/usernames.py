@@ -1,4 +1,4 @@
-"""The names of users that are made."""
+"""Username generation for dynamic credentials."""
 
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -10,7 +10,7 @@ from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 FIELDS: Final = ("DisplayName", "RoleName")
 
 _MARKS: Final = str.maketrans(dict.fromkeys("\"'`\\$;", "_"))
-"""Callers choose display names, and a database reads the text of an `EXECUTE` twice: no name ends quotes there."""
+"""Callers control display names, and a database parses an `EXECUTE` string twice: a name must not close a quote."""
 
 
 @lru_cache(maxsize=64)
@@ -19,14 +19,14 @@ def _template(text: str) -> UsernameTemplate:
 
 
 class NewName(NamedTuple):
-    """A name, and whether nobody else can have it."""
+    """A generated username, and whether it has a random part that makes it unique."""
 
     name: str
     is_random: bool
 
 
 def new_name(template: str, plugin: Plugin, display_name: str, role: str, now: float) -> NewName:
-    """A name by a template, else by the usual one of the database. Raises BadRequest."""
+    """Generate a username from a template, or from the plugin's default if it is empty. Raises BadRequest."""
     values = dict(zip(FIELDS, (display_name.translate(_MARKS), role), strict=True))
     try:
         filled = _template(template or plugin.username_template)

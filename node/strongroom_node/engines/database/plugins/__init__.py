@@ -1,1 +1,1 @@
-"""The databases that users can be made in, each a module with one `PLUGIN`, listed in `registry.py`."""
+"""Database plugins: each module defines a `PLUGIN` and is listed in `registry.py`."""

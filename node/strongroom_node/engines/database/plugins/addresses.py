@@ -21,7 +21,7 @@ PASSWORD: Final = "{{password}}"
 
 HOSTS_MAX: Final = 8
 CHARACTERS_MAX: Final = 4096
-"""The time to parse a MySQL URL grows with the square of its length."""
+"""MySQL URL parsing takes quadratic time, so the length is limited."""
 
 _FILE_OPTIONS: Final = {
     "sslrootcert": "give the content as tls_ca",
@@ -33,7 +33,7 @@ _FILE_OPTIONS: Final = {
     "service": "give its parameters in connection_url",
     "servicefile": "give its parameters in connection_url",
 }
-"""Whoever may configure a connection must not be able to make the node read its own files."""
+"""Rejected options: permission to configure a connection must not allow reading the node's files."""
 
 _MYSQL: Final = re.compile(
     r"\s*(?:(?P<user>[^:]*)(?::(?P<password>.*))?@)?(?:(?P<network>\w+)(?:\((?P<hosts>[^)]*)\))?)?"
@@ -64,7 +64,7 @@ def read_postgresql(url: str) -> ConnectionURL:
 
 
 def read_mysql(url: str) -> ConnectionURL:
-    """Parse a data source name as Go's driver has it. Raises BadRequest."""
+    """Parse a data source name in the format of Go's MySQL driver. Raises BadRequest."""
     with _parsing(url):
         match = _MYSQL.fullmatch(url.rstrip())
         if match is None or match["network"] not in {None, "tcp", "tcp4", "tcp6", "unix"}:

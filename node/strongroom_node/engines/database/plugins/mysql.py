@@ -1,4 +1,4 @@
-"""MySQL and MariaDB. They commit each statement by itself, so what was made in part is removed again."""
+"""MySQL and MariaDB. Each statement commits on its own, so a partially created user is removed explicitly."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -32,7 +32,7 @@ from strongroom_node.sdk.errors import SystemAway, SystemRefused, Unavailable
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
 _AWAY: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
-"""Full, out of connections, read only, shutting down, connection lost."""
+"""Disk or table full, too many connections, read-only, shutting down, or connection lost."""
 _BUSY: Final = frozenset({1205, 1213, 1969, 3024})
 _NO_RIGHT: Final = frozenset({1142, 1143, 1227})
 _WRONG_PASSWORD: Final = 1045
@@ -42,7 +42,7 @@ _NO_TLS: Final = 2026
 
 _CLEARTEXT: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
 _IDLE_SECONDS: Final = 600
-"""The session ends by itself if its node is gone."""
+"""Idle timeout, so that the server closes the session if this node dies."""
 
 _STATELESS_COMMANDS: Final = ("CREATE USER ", "ALTER USER ", "DROP USER ", "GRANT ", "REVOKE ", "FLUSH ")
 """Any other command, such as USE or SET, may change the session, and only a new login undoes all of that."""
@@ -59,7 +59,7 @@ class _Cursor(aiomysql.Cursor):  # type: ignore[misc]  # the driver has no types
 
 
 class _Connection(aiomysql.Connection):  # type: ignore[misc]  # the driver has no types
-    """One that insists on TLS where it was asked for; the driver goes on without if the server has none."""
+    """A connection that enforces required TLS; the driver would fall back to plaintext if the server lacks TLS."""
 
     needs_tls = False
     server_name = ""
@@ -76,7 +76,7 @@ class _Connection(aiomysql.Connection):  # type: ignore[misc]  # the driver has 
     async def _request_authentication(self) -> None:
         if self.needs_tls and not self.server_capabilities & CLIENT.SSL:
             raise OperationalError(_NO_TLS, "the server has no TLS, which the connection asks for")
-        self._host = self.server_name or self._host  # connected by now, the driver needs it for TLS only
+        self._host = self.server_name or self._host  # after connecting, the driver uses the host only for TLS
         await super()._request_authentication()
 
     async def _process_auth(self, plugin_name: bytes, auth_packet: Any) -> Any:
@@ -86,11 +86,11 @@ class _Connection(aiomysql.Connection):  # type: ignore[misc]  # the driver has 
 
 
 class MySQLSession:
-    """One session. See `port.Session`."""
+    """A MySQL session. See `port.Session`."""
 
     def __init__(self, connection: aiomysql.Connection, *, is_mariadb: bool) -> None:
         self._connection = connection
-        self.server = Server(may_outlast=not is_mariadb)  # MySQL limits reading statements only
+        self.server = Server(may_outlast=not is_mariadb)  # MySQL applies timeouts only to reads
         limits = [f"wait_timeout = {SILENCE_SECONDS}", f"lock_wait_timeout = {SILENCE_SECONDS}", _SQL_MODE]
         limits += [f"max_statement_time = {SILENCE_SECONDS}"] if is_mariadb else []
         self._is_mariadb = is_mariadb
@@ -105,7 +105,10 @@ class MySQLSession:
         return tuple(rows)
 
     async def begin(self) -> bool:
-        """Have the server end the session if it hears nothing."""
+        """Set the session's idle and lock timeouts.
+
+        Return False if the session has state or the server is read-only.
+        """
         if self._may_have_state:
             return False
         with _errors():
@@ -132,10 +135,10 @@ class MySQLSession:
             await self._query(f"SET SESSION wait_timeout = {_IDLE_SECONDS}")
 
     async def draft(self, change: Change, mark: str) -> None:
-        """Nothing: a user is there as soon as its statement has run."""
+        """Do nothing: MySQL commits a user as soon as its statement runs."""
 
-    async def make(self, change: Change, mark: str) -> None:  # noqa: ARG002  -- users have no comments there
-        """Run the statements. If one fails, what was made is removed at once, so nobody else may have the name."""
+    async def make(self, change: Change, mark: str) -> None:  # noqa: ARG002  -- MySQL users carry no mark
+        """Run the creation statements. A failure drops the partial user, so the name must not exist beforehand."""
         with _errors(change):
             accounts = await self._accounts(_text(change.username))
         if accounts:
@@ -170,7 +173,7 @@ class MySQLSession:
     async def remove(self, removals: Sequence[Removal]) -> None:
         """Remove users with the operator's statements, or else with DROP USER.
 
-        A user that must have a mark stays, since it cannot be told from another user of that name.
+        A removal that requires a mark is skipped, because its user cannot be distinguished from another of that name.
         """
         removals = [removal for removal in removals if not removal.mark]
         default = [removal.change.username for removal in removals if not removal.change.statements]
@@ -238,7 +241,7 @@ class MySQLSession:
                 raise
 
     async def _accounts(self, names: str) -> list[tuple[str, str]] | None:
-        """Users of these names, with the hosts that they may come from; None if that may not be read."""
+        """Return the (user, host) accounts with these names, or None if `mysql.user` is not readable."""
         try:
             rows = await self._query(f"SELECT user, host FROM mysql.user WHERE user IN ({names})")  # noqa: S608
         except Error as error:
@@ -248,7 +251,7 @@ class MySQLSession:
         return [(str(name), str(host)) for name, host in rows]
 
     async def marked(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
-        """Users whose names begin so; they have no marks."""
+        """Return the users whose names start with `name_begin`, each with an empty mark."""
         with _errors():
             begins = f"LEFT(user, {len(name_begin)}) = {_text(name_begin)}"
             rows = await self._query(f"SELECT DISTINCT user FROM mysql.user WHERE {begins} ORDER BY 1 LIMIT {limit}")  # noqa: S608
@@ -269,20 +272,20 @@ class MySQLSession:
         return {(str(user), str(role)) for user, role in rows}
 
     async def close(self) -> None:
-        """Say goodbye, and end it."""
+        """Close the session gracefully."""
         with suppress(OSError, Error):
             await self._connection.ensure_closed()
 
     def drop(self) -> None:
-        """End it at once."""
+        """Close the session immediately."""
         self._connection.close()
 
 
 class MySQL:
-    """The plugin. See `port.Plugin`."""
+    """The MySQL plugin. See `port.Plugin`."""
 
     dialect = MYSQL
-    username_max = 80  # of MariaDB; MySQL refuses more than 32 itself
+    username_max = 80  # MariaDB's limit; MySQL enforces its own limit of 32
     statement_seconds = 2 * SILENCE_SECONDS
     username_template = '{{ printf "v-%s-%s-%s" (.DisplayName | truncate 4) (.RoleName | truncate 8) (random 16) }}'
     renew_statement = ""
@@ -294,11 +297,11 @@ class MySQL:
         return _is_stateless(change)
 
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:  # noqa: ARG002
-        """The statements with their values."""
+        """Return the statements with their placeholders filled in."""
         return tuple(statement.fill(values) for statement in statements)
 
     async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> MySQLSession:
-        """Log in to the first host that answers."""
+        """Log in to the first reachable host."""
         mode, tls = _wanted_tls(address.tls, tls)
         for number, (host, port) in enumerate(address.hosts, 1):
             connection = _Connection(
@@ -340,7 +343,10 @@ def _is_stateless(change: Change) -> bool:
 
 
 def _wanted_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
-    """As with Vault, certificates ask for TLS whatever the URL says, and only with them any server may be taken."""
+    """Resolve the TLS mode as Vault does.
+
+    A configured certificate enables TLS regardless of the URL, and `tls_skip_verify` applies only in that case.
+    """
     if not (tls.authority or tls.certificate):
         return mode, tls
     if tls.takes_any:
@@ -349,12 +355,12 @@ def _wanted_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
 
 
 def _text(value: str) -> str:
-    """A text or a name, quoted."""
+    """Quote a value as a string literal."""
     return quoted(value.replace("\\", "\\\\"), "'")
 
 
 def _is_bound(change: Change) -> bool:
-    """Whether the statements make a user who may come from certain hosts only."""
+    """Return whether the statements create a user that is restricted to specific hosts."""
     places = re.findall(
         rf"{re.escape(change.username)}['\"`]?\s*@\s*['\"`]?([^'\"`\s;,]*)", "\n".join(change.statements)
     )
@@ -367,14 +373,14 @@ def _code(error: Error) -> int:
 
 @contextmanager
 def _errors(change: Change | None = None, username: str = "") -> Iterator[None]:
-    """Turn the driver's errors into ours, which hold no value of a statement and do not lead to the driver's."""
+    """Translate driver errors into ours, without statement values and without chaining the driver's exception."""
     raised: Exception | None = None
     try:
         yield
     except Error as error:
         raised = error.__cause__ if isinstance(error.__cause__, OSError) else _meaning(error, change, username)
     except (RuntimeError, AttributeError):
-        raised = SystemAway("the connection was lost")  # the driver looks for what it has closed
+        raised = SystemAway("the connection was lost")  # the driver accessed a stream it had already closed
     if raised is not None:
         raise raised
 

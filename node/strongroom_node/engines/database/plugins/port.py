@@ -1,4 +1,4 @@
-"""The interface of a kind of database."""
+"""The interface of a database plugin."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -8,12 +8,12 @@ from strongroom_node.engines.database.statements import Dialect, Statement
 from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
 
 SILENCE_SECONDS: Final = 5
-"""After so long without a statement the database ends a change that has begun; a statement may take as long."""
+"""Idle timeout after which the database aborts an open change. It is also the timeout for one statement."""
 USERNAME: Final = "{{username}}"
 
 
 class StatementRefused(BadRequest):
-    """The database answered that it does not do this. Nothing of the change is left."""
+    """The database rejected a statement, and no part of the change was applied."""
 
 
 class PartlyApplied(BadRequest):
@@ -30,12 +30,12 @@ class ConnectionLimitReached(SystemAway):
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """A database on the network, and how it is spoken to. `hosts` has those that may have the one that takes writes."""
+    """A database's address and connection settings. `hosts` lists the candidates for the writable server."""
 
     hosts: tuple[tuple[str, int], ...]
     database: str = ""
     tls: str = ""
-    """In the words of the plugin."""
+    """The TLS mode, with the names of PostgreSQL's `sslmode`."""
     settings: tuple[tuple[str, str], ...] = ()
     username_format: str = USERNAME
     """The name to log in with, where the URL has text around `{{username}}`."""
@@ -46,13 +46,13 @@ class Address:
 
     @property
     def shown_hosts(self) -> str:
-        """The hosts, for messages."""
+        """Return the hosts, formatted for messages."""
         return ",".join(f"{host}:{port}" for host, port in self.hosts)
 
 
 @dataclass(frozen=True, slots=True)
 class ConnectionURL:
-    """What a connection URL says. `template` has `{{password}}` in the place of a password."""
+    """A parsed connection URL. In `template`, the password is replaced by `{{password}}`."""
 
     template: str
     address: Address
@@ -65,47 +65,47 @@ class ConnectionURL:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """How a server is."""
+    """Properties of a database server."""
 
     takes_verifier: bool = False
-    """Whether it stores passwords as SCRAM verifiers, which can be sent in their place."""
+    """Whether the server stores passwords as SCRAM verifiers, so that a verifier can be sent instead."""
     may_outlast: bool = False
-    """Whether a change may go on after the server should have ended it."""
+    """Whether a change may continue after its timeout."""
 
 
 @dataclass(frozen=True, slots=True)
 class TLSFiles:
-    """What a connection trusts and shows, in PEM."""
+    """A connection's CA certificates, client certificate and key, in PEM."""
 
     authority: str = ""
     certificate: str = ""
     key: str = field(default="", repr=False)
     server_name: str = ""
-    """Whose certificate the server has to show, if not that of the host in the address."""
+    """The name expected in the server's certificate, if it differs from the host."""
     takes_any: bool = False
-    """Whether it may show anybody's."""
+    """Whether to skip verification of the server's certificate."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Statements about one user, with their values in them."""
+    """Statements for one user, with their placeholders filled in."""
 
     username: str
     statements: tuple[str, ...] = field(default=(), repr=False)
     written: str = ""
-    """What the operator wrote of them: only that may be shown."""
+    """The operator's original text. Error messages may quote only this."""
     secrets: tuple[str, ...] = field(default=(), repr=False)
     rollback: tuple[str, ...] = ()
-    """What removes a user that was made in part, where statements cannot be undone."""
+    """Statements that remove a partially created user on databases that cannot roll back."""
     commands: tuple[str, ...] = ()
     """The `Statement.command` of each statement."""
 
 
 @dataclass(frozen=True, slots=True)
 class Removal:
-    """A user to be removed, with the operator's statements if there are any.
+    """A user to remove, with the operator's revocation statements, if any.
 
-    With a `mark` only a user that has it is removed: another one may have the same name.
+    If `mark` is set, the user is removed only if it has that mark, because another user may have the same name.
     """
 
     change: Change
@@ -116,30 +116,30 @@ class Removal:
 
 
 class Session(Protocol):
-    """One open session. Each change begins with `begin` and ends with one of the others.
+    """An open session. Each change starts with `begin` and ends with one of the other methods.
 
-    These raise StatementRefused if nothing was done. After any other error the session is dropped: OSError and
-    SystemAway mean that the database does not answer, Unavailable that something is in its way.
+    The methods raise StatementRefused if nothing was applied. After any other error the session is dropped: OSError and
+    SystemAway mean that the database is unreachable, and Unavailable means a timeout or a lock conflict.
     """
 
     @property
     def server(self) -> Server:
-        """How the server was when the session was opened."""
+        """Return the server's properties as of the login."""
 
     async def begin(self) -> bool:
-        """Begin a change that ends by itself after `SILENCE_SECONDS`; False if a new session is needed.
+        """Begin a change with an idle timeout of `SILENCE_SECONDS`. Return False if a new session is needed.
 
-        That is so if the server takes no writes, or the session has state that cannot be reset.
+        A new session is needed if the server is read-only or the session has state that cannot be reset.
         """
 
     async def run(self, change: Change) -> None:
         """Run statements."""
 
     async def draft(self, change: Change, mark: str) -> None:
-        """Do as much of `make` as the database undoes by itself unless that follows."""
+        """Run the part of `make` that the database rolls back automatically if `make` does not follow."""
 
     async def make(self, change: Change, mark: str) -> None:
-        """Run the statements that make a user, and note `mark` beside it where that is possible."""
+        """Run the creation statements, and store `mark` with the user if the database supports that."""
 
     async def has_user(self, username: str) -> bool:
         """Return whether a user is known to exist. The change stays open."""
@@ -148,41 +148,44 @@ class Session(Protocol):
         """Remove the users that exist. A user that cannot be removed is locked out before the error is raised."""
 
     async def marked(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:
-        """Users whose marks begin so, and the marks. Where there are none: users whose names begin so."""
+        """Return the users whose marks start with `begin`, with their marks.
+
+        A database without marks returns the users whose names start with `name_begin`.
+        """
 
     async def memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
-        """Pairs of these users and the roles that they are members of; none if that may not be read."""
+        """Return (user, role) memberships of these users, or none without permission to read them."""
 
     async def close(self) -> None:
-        """End the session in good order."""
+        """Close the session gracefully."""
 
     def drop(self) -> None:
-        """End it at once."""
+        """Close the session immediately."""
 
 
 class Plugin(Protocol):
-    """One kind of database."""
+    """A driver for one type of database."""
 
     dialect: Dialect
     username_template: str
-    """The template of names if the connection has none."""
+    """The default username template."""
     username_max: int
-    """How many characters a name may have."""
+    """Maximum length of a username, in characters."""
     statement_seconds: int
-    """How long one statement may take."""
+    """Maximum duration of one statement."""
     renew_statement: str
-    """The usual statement for a new end; "" if users have no end there."""
+    """The default renewal statement; empty if the database's users do not expire."""
     password_statement: str
-    """The usual statement for a new password."""
+    """The default password rotation statement."""
 
     def read_url(self, url: str) -> ConnectionURL:
-        """What a connection URL says. Raises BadRequest."""
+        """Parse a connection URL. Raises BadRequest."""
 
     def can_share_session(self, change: Change) -> bool:
         """Return whether another change can follow this one in a batch without seeing its session state."""
 
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:
-        """The statements with their values; where the database takes a `verifier`, that in place of the password."""
+        """Fill in the placeholders, using `verifier` instead of the password where the database accepts one."""
 
     async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> Session:
-        """Log in. Raises SystemRefused for who may not."""
+        """Log in. Raises SystemRefused if the database rejects the login."""

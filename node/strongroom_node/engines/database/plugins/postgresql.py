@@ -1,4 +1,4 @@
-"""PostgreSQL, and what speaks as it does."""
+"""PostgreSQL and wire-compatible databases."""
 
 import asyncio
 import re
@@ -31,13 +31,13 @@ from strongroom_node.sdk.errors import SystemAway, SystemRefused, Unavailable
 
 # Classes and codes of https://www.postgresql.org/docs/current/errcodes-appendix.html
 _AWAY: Final = ("08", "53", "57P0", "25P03")
-"""Connection lost, resources used up, shutting down or starting, session ended."""
+"""Connection lost, insufficient resources, shutting down or starting up, or session terminated."""
 _REFUSED: Final = ("28", "3D", "42501")
-"""When logging in: wrong password, no such database, no right to connect."""
+"""Login errors: wrong password, unknown database, or no CONNECT privilege."""
 _HAS_DETAIL: Final = frozenset({"2BP01", "42501"})
 """Dependent objects and missing privileges. The details of other errors may contain parts of values."""
 _TOO_LARGE: Final = "54000"
-"""Of a row, such as that of a table with rights for 2,400 users."""
+"""A row is too large, for example the ACL of a table with privileges for 2,400 users."""
 _WRONG_PASSWORD: Final = "28P01"
 _PROTOCOL_VIOLATION: Final = "08P01"
 """PgBouncer reports every error with this code, including rejected logins."""
@@ -48,13 +48,13 @@ _ROLE_LIMIT_FUNCTION: Final = "InitializeSessionUserId"
 """Reports a role's own connection limit, after authentication. Unlike the message, it is never translated."""
 _INTERNAL_ERROR: Final = "XX000"
 _BUSY: Final = frozenset({"57014", "55P03", "40P01", "40001", "XX000"})
-"""A statement took too long, or another one was in its way."""
+"""A statement timed out or conflicted with another one."""
 
 _ENDS_TRANSACTION: Final = ("COMMIT ", "END ", "PREPARE ", "ROLLBACK ", "ABORT ")
 """An operator's statements may end the transaction, so that those before or after are committed."""
 
 LOCK_TIMEOUT_MILLISECONDS: Final = 250
-"""For revocations. A user can hold locks for as long as it likes, and other requests wait for the session."""
+"""Lock timeout for revocations. A user can hold locks indefinitely, and other requests wait for the session."""
 
 _SETTINGS: Final = f"""SET LOCAL statement_timeout = '{SILENCE_SECONDS}s';
 SET LOCAL idle_in_transaction_session_timeout = '{SILENCE_SECONDS}s'; SET LOCAL standard_conforming_strings = on"""
@@ -62,7 +62,7 @@ SET LOCAL idle_in_transaction_session_timeout = '{SILENCE_SECONDS}s'; SET LOCAL 
 _BEGIN: Final = f"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; {_SETTINGS}"
 _RESET: Final = """CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DEALLOCATE ALL; UNLISTEN *;
 DISCARD TEMP"""
-"""Follows an operator's statements inside their transaction: after it, a pooler may hand the session to anyone."""
+"""Runs after an operator's statements, in their transaction: afterward a pooler may reassign the session."""
 _SHORT_LOCKS: Final = f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLISECONDS}"
 _SAFE_PATH: Final = "SET LOCAL search_path = pg_catalog, pg_temp"
 """Precedes our own queries. Otherwise a user's function or operator could shadow a built-in and run as us."""
@@ -80,18 +80,18 @@ EXCEPTION WHEN undefined_object OR insufficient_privilege THEN NULL; END $strong
 
 
 class PostgreSQLSession:
-    """One session. See `port.Session`."""
+    """A PostgreSQL session. See `port.Session`."""
 
     def __init__(self, connection: Any, server: Sequence[Any]) -> None:
-        """`server` has what `_SERVER` asks for."""
+        """Wrap a connection. `server` is the row that the `_SERVER` query returned."""
         self._connection = connection
-        # A COMMIT that waits for another server has no limit.
+        # A COMMIT that waits for a synchronous standby has no timeout.
         self.server = Server(takes_verifier=server[0] == "scram-sha-256", may_outlast=bool(server[1]))
         self.version: int = connection.get_server_version().major
         self._drafted: Change | None = None
 
     async def begin(self) -> bool:
-        """Begin a transaction that the server ends."""
+        """Begin a transaction with server-side timeouts. Return False if the server is read-only."""
         self._drafted = None
         with _errors():
             try:
@@ -131,14 +131,14 @@ class PostgreSQLSession:
         """Run statements in one message. If one fails, roll back, reset the session and run `recovery`."""
         with _errors(change):
             try:
-                await self._execute("\n;".join(statements))  # a comment ends with its line
+                await self._execute("\n;".join(statements))  # the newline terminates a trailing comment
             except PostgresError as error:
                 if not _is_away(error):
                     await self._connection.execute(f"ROLLBACK; BEGIN; {_RESET}; COMMIT; {recovery}")
                 raise
 
     async def _execute(self, text: str) -> None:
-        """Refuse a NUL as the server refuses other characters: it would take the rest for a broken connection."""
+        """Execute SQL. Reject NUL as an invalid character, because the server would treat it as a protocol error."""
         if "\0" in text:
             raise CharacterNotInRepertoireError("a statement has a NUL in it")
         await self._connection.execute(text)
@@ -219,16 +219,16 @@ class PostgreSQLSession:
         return {(user, role) for user, role in rows}
 
     async def close(self) -> None:
-        """Say goodbye, and end it."""
+        """Close the session gracefully."""
         await self._connection.close(timeout=1.0)
 
     def drop(self) -> None:
-        """End it at once."""
+        """Close the session immediately."""
         self._connection.terminate()
 
 
 class PostgreSQL:
-    """The plugin. See `port.Plugin`."""
+    """The PostgreSQL plugin. See `port.Plugin`."""
 
     dialect = POSTGRESQL
     username_max = 63
@@ -249,7 +249,7 @@ class PostgreSQL:
         return tuple(statement.fill(values, verifier) for statement in statements)
 
     async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> PostgreSQLSession:
-        """Log in; of several hosts, to the first that takes writes."""
+        """Log in. With several hosts, use the first writable one."""
         login = address.format_username(username)
         written = "\n".join((address.database, *(name for name, _ in address.settings)))  # errors may show these
         with _errors(Change(login, written=written), login):
@@ -262,7 +262,7 @@ class PostgreSQL:
                 ssl=_tls(address.tls, tls),
                 server_settings={"application_name": "strongroom", **dict(address.settings)},
                 target_session_attrs="read-write" if len(address.hosts) > 1 else "any",
-                statement_cache_size=0,  # what stands between may give each transaction another server
+                statement_cache_size=0,  # a pooler may route each transaction to another server
             )
             try:
                 return PostgreSQLSession(connection, await connection.fetchrow(_SERVER))
@@ -275,7 +275,7 @@ PLUGIN: Final[Plugin] = PostgreSQL()
 
 
 def _marked(change: Change, mark: str) -> tuple[str, ...]:
-    """The statements that make a user, and the one that notes its mark."""
+    """Return the creation statements, followed by one that stores the mark as the role's comment."""
     comment = _MARK.format(name=quoted(change.username, '"'), mark=quoted(mark, "'"))
     return *change.statements, _RESET, _SETTINGS, comment
 
@@ -285,13 +285,13 @@ def _ends_transaction(change: Change) -> bool:
 
 
 def _together(removals: Sequence[Removal]) -> Change:
-    """What may be shown of an error."""
+    """Combine the text of several removals that error messages may quote."""
     changes = [removal.change for removal in removals]
     return Change("", written="\n".join((*(each.username for each in changes), *(each.written for each in changes))))
 
 
 def _tls(mode: str, files: TLSFiles) -> Any:
-    """What asyncpg takes for `sslmode`."""
+    """Return asyncpg's `ssl` argument for an `sslmode`."""
     if mode in {"allow", "prefer"} and not (files.authority or files.certificate):
         return mode
     return client_context(mode, files) or False
@@ -299,7 +299,7 @@ def _tls(mode: str, files: TLSFiles) -> Any:
 
 @contextmanager
 def _errors(change: Change | None = None, username: str = "") -> Iterator[None]:
-    """Turn the driver's errors into ours, which hold no value of a statement and do not lead to the driver's."""
+    """Translate driver errors into ours, without statement values and without chaining the driver's exception."""
     raised: Exception | None = None
     try:
         yield

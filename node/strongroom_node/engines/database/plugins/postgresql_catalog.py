@@ -29,7 +29,7 @@ class User:
 
     @property
     def is_powerless(self) -> bool:
-        """Whether the user has nothing left but its own objects."""
+        """Return whether the user has no login, attributes, memberships or privileges beyond owning objects."""
         return not (self.can_log_in or self.attribute_resets or self.has_memberships or self.may_have_privileges)
 
 
@@ -51,7 +51,7 @@ WHERE r.rolname = ANY($1::name[]) ORDER BY 2"""
 MEMBERSHIP_REVOCATIONS: Final = """SELECT format('REVOKE %I FROM %I%s CASCADE', pg_get_userbyid(roleid),
   pg_get_userbyid(member), CASE WHEN $2 THEN format(' GRANTED BY %I', pg_get_userbyid(grantor)) END)
 FROM pg_auth_members WHERE member = ANY($1::oid[])"""
-"""$2 says whether the server distinguishes memberships by their grantor."""
+"""Parameter $2 is true if the server distinguishes memberships by their grantor."""
 
 CONNECTED_USERS: Final = "SELECT DISTINCT usesysid FROM pg_stat_activity WHERE usesysid = ANY($1::oid[])"
 

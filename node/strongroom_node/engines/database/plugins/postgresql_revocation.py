@@ -193,7 +193,10 @@ class Revocation:
         return f"ALTER ROLE {_name(user)} RENAME TO " + quoted(new_name, '"')
 
     def _plan_reassignment(self, user: User, new_owner: str, *, is_inherited: bool) -> str:
-        """REASSIGN OWNED needs both owners' privileges, which a NOINHERIT administrator has only as the new owner."""
+        """Return the script that reassigns a user's objects and drops the user.
+
+        REASSIGN OWNED needs both owners' privileges, which a NOINHERIT administrator has only as the new owner.
+        """
         name = _name(user)
         option = " WITH INHERIT TRUE" if self._session.version >= GRANT_OPTIONS_VERSION else ""
         if not is_inherited:

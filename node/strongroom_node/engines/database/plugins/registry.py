@@ -1,4 +1,4 @@
-"""The kinds of databases. Modules and their drivers are imported when the first connection needs them."""
+"""The database plugins. A module and its driver are imported when the first connection needs them."""
 
 from importlib import import_module
 from typing import Final
@@ -17,7 +17,7 @@ _PLUGINS: Final = {
 
 
 def load(name: str) -> Plugin:
-    """The plugin of a name. Raises BadRequest."""
+    """Import and return a plugin by name. Raises BadRequest."""
     if not name:
         raise BadRequest("empty plugin name")
     if name not in _PLUGINS:

@@ -1,4 +1,4 @@
-"""Passwords as PostgreSQL keeps them, so that the password itself need not be sent (RFC 5802, RFC 7677)."""
+"""SCRAM verifiers in PostgreSQL's format, so that the password itself need not be sent (RFC 5802, RFC 7677)."""
 
 import base64
 import hashlib
@@ -11,14 +11,14 @@ from cryptography.hazmat.primitives.kdf.pbkdf2 import PBKDF2HMAC
 from strongroom_storage.crypto.entropy import random_bytes
 
 ITERATIONS: Final = 4096
-"""PostgreSQL's own number, and the least that RFC 7677 allows. Passwords that are random need no more."""
+"""PostgreSQL's default and the minimum of RFC 7677. Random passwords need no more."""
 SALT_BYTES: Final = 16
 
 
 def scram_verifier(password: str) -> str:
-    """The text that PostgreSQL stores for a password, which it takes in the password's place.
+    """Compute the SCRAM verifier that PostgreSQL stores, and accepts in place of the password.
 
-    Passwords in other than ASCII characters are returned as they are: only the server knows how it compares them.
+    A non-ASCII password is returned unchanged, because only the server knows how it normalizes one.
     """
     if not password.isascii():
         return password

@@ -1,4 +1,4 @@
-"""TLS as clients of databases have it, in the words of PostgreSQL's `sslmode`."""
+"""TLS client contexts for databases, configured with PostgreSQL's `sslmode` values."""
 
 import ssl
 
@@ -8,9 +8,9 @@ from strongroom_node.sdk.errors import BadRequest
 
 
 def client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
-    """What a connection trusts and shows; None for `disable`. Raises BadRequest for what is no certificate.
+    """Build a TLS context, or return None for `disable`. Raises BadRequest for an invalid certificate or key.
 
-    As with libpq, a given authority has to be right in any other mode, and the name of the host in `verify-full`.
+    As in libpq, a configured CA is verified in every other mode, and the hostname only in `verify-full`.
     """
     if mode == "disable":
         return None
