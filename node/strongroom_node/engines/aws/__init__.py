@@ -1,4 +1,4 @@
-"""The AWS engine: users and sessions of AWS that end with their leases."""
+"""The AWS secrets engine: leased IAM users and STS sessions."""
 
 from strongroom_node.engines.aws import config, credentials, roles, static_roles
 from strongroom_node.engines.aws.engine import ROOT, AWSEngine

@@ -1,4 +1,4 @@
-"""The configuration of an aws mount: the keys that make others, and how long users last."""
+"""The configuration of an AWS mount: root credentials and the lease TTLs of IAM users."""
 
 from typing import Any, Final
 
@@ -24,7 +24,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 FALLBACKS_MAX: Final = 8
-"""All endpoints of STS share the 10 s of one call."""
+"""All STS endpoints share the 10 s timeout of one call."""
 
 
 def _update_root(before: Root | None, request: Request) -> Root:
@@ -55,7 +55,7 @@ async def _configure(engine: AWSEngine, request: Request) -> Response | None:
 
 
 def _describe_root(root: Root) -> dict[str, Any]:
-    """The configuration, without the secret key."""
+    """Describe the root configuration, omitting the secret key."""
     shown = {name: getattr(root, name) for name in _ROOT_FIELDS if name != "secret_key"}
     return shown | ENTERPRISE_DEFAULTS | {"username_template": root.username_template or USERNAME_TEMPLATE}
 
@@ -90,7 +90,7 @@ PATHS = (
         fields={**_ROOT_FIELDS, **ENTERPRISE_FIELDS},
         describe=_describe_root,
         write=_configure,
-        setting=False,  # the access key is written with its secret only
+        setting=False,  # the access key can be written only together with its secret key
         help="Configure the keys that make others.",
     ),
     *LEASE.paths(

@@ -1,4 +1,4 @@
-"""Credentials of a role."""
+"""The `creds/` and `sts/` endpoints, which issue credentials for a role."""
 
 from typing import Final
 
@@ -14,7 +14,7 @@ from strongroom_node.sdk.response import Response
 
 
 async def _make(engine: AWSEngine, request: Request) -> Response | None:
-    """Make credentials of the role's type."""
+    """Issue credentials of the role's type."""
     role, name = ROLES.find(engine, request), request.get("name")
     if role is None:
         raise BadRequest(f'Role "{name[:64]}" not found')

@@ -1,4 +1,4 @@
-"""One aws mount: what it keeps, and its questions to AWS."""
+"""An AWS mount: its stored records and its calls to AWS."""
 
 import asyncio
 import os
@@ -21,12 +21,12 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 
 CALL_SECONDS_MAX: Final = 10.0
-"""For a question with all its repetitions. Whoever removes what another node makes relies on it."""
+"""Timeout for a call, including retries. Revoking a user that another node is still creating relies on this bound."""
 
 IAM: Final = "IAM"
 STS: Final = "STS"
 NAME_CHARACTERS_MAX: Final = {IAM: 64, STS: 32}
-"""AWS' limits for names of users and sessions, and for those of federated users."""
+"""AWS name length limits: `IAM` for users and role sessions, `STS` for federated users."""
 
 TEMPLATE_FIELDS: Final = ("DisplayName", "PolicyName", "Type")
 USERNAME_TEMPLATE: Final = (
@@ -45,11 +45,11 @@ _OUR_FAULTS: Final = frozenset(
         "UnrecognizedClientException",
     }
 )
-"""What AWS says if the keys of `config/root` are wrong, or may do too little."""
+"""AWS error codes that mean the `config/root` credentials are invalid or lack permissions."""
 
 
 class Root(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How AWS is asked. What is "" comes from the node's surroundings."""
+    """Root credentials and endpoints. Empty fields fall back to the node's environment."""
 
     access_key: str = ""
     secret_key: str = ""
@@ -63,19 +63,19 @@ class Root(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     sts_fallback_regions: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
-        """Without the secret key."""
+        """Omit the secret key."""
         return f"<Root {self.access_key}>"
 
 
 class LeaseTimes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How long users last, in seconds; 0 for what the mount says."""
+    """Default and maximum lease TTL of IAM users, in seconds; 0 selects the mount's value."""
 
     lease: float = 0.0
     lease_max: float = 0.0
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What credentials are made with."""
+    """The settings with which credentials are issued."""
 
     credential_type: str
     role_arns: tuple[str, ...] = ()
@@ -98,33 +98,34 @@ ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 
 
 class AWSEngine(RootKeyEngine):
-    """An aws mount. It keeps no connection: AWS is asked seldom, and from one node only."""
+    """An AWS mount. It holds no connection, because calls are rare and come from only one node."""
 
     root_records = ROOT
 
     def __init__(self, context: MountContext) -> None:
-        """Nobody is asked yet."""
+        """Initialize the mount without calling AWS."""
         super().__init__(context)
         self.rotating = asyncio.Lock()
-        """Held while the keys of a static role are replaced: two at once would delete each other's."""
+        """Held during a static role's key rotation: concurrent rotations would delete each other's keys."""
 
     def root(self) -> Root:
-        """How AWS is asked; the defaults if nobody said."""
+        """Return the root configuration, or the defaults if none is stored."""
         return ROOT.get(self.view) or Root()
 
     async def iam(self, operation: str, action: str, **parameters: str) -> ET.Element:
-        """Ask IAM as `config/root` says; see `ask`."""
+        """Call IAM with the root configuration; see `ask`."""
         return await self.ask(self.root(), "iam", operation, action, **parameters)
 
     async def sts(self, operation: str, action: str, **parameters: str) -> ET.Element:
-        """Ask STS likewise."""
+        """Call STS with the root configuration; see `ask`."""
         return await self.ask(self.root(), "sts", operation, action, **parameters)
 
     async def ask(self, root: Root, service: str, operation: str, action: str, **parameters: str) -> ET.Element:
-        """Make one call, with its retries and fallbacks. `operation` is "make", "remove" or "rotate".
+        """Call AWS, with retries and fallback endpoints. `operation` is "make", "remove" or "rotate".
 
-        Raises AWSRefused for what the caller can mend, SystemRefused for what the operator has to, and SystemAway. Keys
-        that are not those of `config/root` are on trial: for them each refusal is an AWSRefused.
+        Raises AWSRefused for errors that the caller can fix, SystemRefused for those that the operator must fix, and
+        SystemAway if AWS is unreachable. With keys other than those of `config/root`, which are being tested, every
+        rejection is an AWSRefused.
         """
         endpoints = _list_endpoints(root, service)
         with self.system.connection().asking(operation):
@@ -153,7 +154,7 @@ class AWSEngine(RootKeyEngine):
         return await self.ask(root, service, "rotate", action, **parameters)
 
     async def _keys(self, root: Root) -> AWSKeys:
-        """Those of `config/root`, else the node's. Raises SystemAway: without them AWS is out of reach, for a while."""
+        """Return the root keys, or else the node's. Raises SystemAway if there are none, which may be temporary."""
         if root.access_key:
             return AWSKeys(root.access_key, root.secret_key)
         try:
@@ -173,7 +174,7 @@ class AWSEngine(RootKeyEngine):
 
 
 def _list_endpoints(root: Root, service: str) -> list[tuple[str, str]]:
-    """Return the URLs to try in turn, each with the region to sign for. Only STS has fallbacks."""
+    """Return the URLs to try in order, each with its signing region. Only STS has fallbacks."""
     default_region = root.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or "us-east-1"
     configured = [(root.iam_endpoint, "")]
     if service == "sts":
@@ -202,10 +203,10 @@ def render_name(template: str, display_name: str, role: str, kind: str, now: flo
 
 
 def _is_our_fault(error: AWSRefused) -> bool:
-    """Whether AWS refuses the keys of `config/root`, rather than the caller's wish or second factor."""
+    """Return whether AWS rejected the root credentials, rather than the caller's parameters or MFA code."""
     return error.code in _OUR_FAULTS and not error.reason.startswith("MultiFactorAuthentication")
 
 
 def as_answer(error: AWSRefused | RequestError) -> RequestError:
-    """The error for a caller who wants what AWS refuses: with AWS' reason, in its own words."""
+    """Convert an AWS rejection to a BadRequest with the reason that AWS gave. Other errors pass through."""
     return BadRequest(describe_refusal(error)) if isinstance(error, AWSRefused) else error

@@ -1,4 +1,4 @@
-"""Roles: what credentials are made with."""
+"""Roles, which define the credentials to issue."""
 
 import json
 import re
@@ -33,14 +33,14 @@ _TYPES_OF: Final = {
 """The credential types that accept a parameter. Like Vault, any type accepts `iam_tags` and `mfa_serial_number`."""
 
 POLICY_CHARACTERS_MAX: Final = 128 << 10
-"""AWS allows 2,048 characters without white space, and MinIO 20 KiB. Parsing this many takes a few milliseconds."""
+"""AWS allows 2,048 characters without whitespace, and MinIO 20 KiB. Parsing this many takes a few milliseconds."""
 
 _ARN: Final = re.compile(r"arn:[\w-]+:[\w-]*:[\w-]*:(\d{12}|aws)?:\S+", re.ASCII)
 _USER_PATH: Final = re.compile(r"/([\x21-\x7e]{0,510}/)?")
 
 
 def _changed(before: Role | None, request: Request) -> Role:
-    """The role with what the request gives. Raises BadRequest."""
+    """Apply a request's fields to a role. Raises BadRequest."""
     kind = request.fields.get("credential_type") or (before.credential_type if before else "")
     if not kind:
         raise BadRequest("did not supply credential_type")
@@ -66,7 +66,7 @@ def _check(role: Role) -> None:
 
 
 def compact_policy(document: str) -> str:
-    """Remove a policy's white space, which counts towards AWS' limits, and change nothing else. Raises BadRequest."""
+    """Remove a policy's whitespace, which counts toward AWS limits, and change nothing else. Raises BadRequest."""
     try:
         if not isinstance(msgspec.json.decode(document), dict):
             raise BadRequest("cannot parse policy document: it is no JSON object")

@@ -1,6 +1,6 @@
-"""Temporary credentials of AWS' Security Token Service. Nobody can take them back: they end by themselves.
+"""Temporary credentials from AWS STS. They cannot be revoked; they only expire.
 
-So their lease is not renewable, and AWS is asked for keys that live as long as it does.
+Their lease is therefore not renewable, and the requested session duration equals the lease TTL.
 """
 
 import json
@@ -17,13 +17,13 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
 SECONDS_MIN: Final = 900
-"""AWS' own limit for every kind of session."""
+"""The minimum duration that AWS accepts for any type of session."""
 
 DEFAULT_SECONDS: Final = 3600.0
 
 
 async def make_session(engine: AWSEngine, request: Request, name: str, role: Role) -> Response:
-    """Keys of a session, with its token."""
+    """Issue STS credentials: an access key, a secret key and a session token."""
     ttl = request.fields.get("ttl") or role.default_sts_ttl or DEFAULT_SECONDS
     ttl = min(ttl, role.max_sts_ttl or ttl)
     if ttl < SECONDS_MIN:
@@ -76,7 +76,7 @@ def _session_name(engine: AWSEngine, request: Request, name: str) -> str:
 
 
 def _second_factor(request: Request, role: Role) -> dict[str, str]:
-    """The code that a caller shows, for keys that may do more with it."""
+    """Return the MFA parameters if the role has an MFA device. Raises BadRequest if the code is missing."""
     code = request.get("mfa_code", "")
     if not role.mfa_serial_number:
         return {}
@@ -86,7 +86,7 @@ def _second_factor(request: Request, role: Role) -> dict[str, str]:
 
 
 async def _policies(engine: AWSEngine, role: Role) -> dict[str, str]:
-    """What a session may do: the policies of the role and of its groups."""
+    """Return the session policy parameters, from the policies of the role and of its IAM groups."""
     documents = [role.policy_document] if role.policy_document else []
     arns = list(role.policy_arns)
     for group in role.iam_groups:
@@ -111,7 +111,7 @@ def merge_policies(documents: list[str]) -> str:
 
 
 async def _revoke(_engine: AWSEngine, _request: Request) -> Response | None:
-    """Nothing can be done: the keys end by themselves, with the lease."""
+    """Do nothing: the credentials cannot be revoked, and expire with the lease."""
     return None
 
 

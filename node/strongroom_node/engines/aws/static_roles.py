@@ -1,7 +1,7 @@
-"""Static roles: users of AWS that exist, and whose keys are replaced at regular times.
+"""Static roles: existing IAM users whose access keys are rotated periodically.
 
-AWS takes two keys of a user. So a new one is made beside the one that programs use, which works until the rotation
-after that.
+AWS allows two keys per user. A rotation creates a new key alongside the one in use, which stays valid until the
+following rotation.
 """
 
 from collections.abc import Sequence
@@ -25,14 +25,14 @@ from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.sdk.timestamps import format_micros, micros
 
 PERIOD_SECONDS_MIN: Final = 60.0
-"""AWS takes some seconds to know a new key everywhere."""
+"""A new key takes several seconds to propagate within AWS."""
 
 TASK_SECONDS: Final = 30.0
-"""After this time the task makes the first key if its request did not."""
+"""Delay after which the task creates the first key if the request did not."""
 
 
 class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A user, and its newest key; `previous_key` is the one that works beside it."""
+    """An IAM user and its latest key. `previous_key` is the ID of the key that it replaced."""
 
     username: str
     rotation_period: float
@@ -43,7 +43,7 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     changed_at: float = 0.0
 
     def __repr__(self) -> str:
-        """Without the secret key."""
+        """Omit the secret key."""
         return f"<StaticRole {self.username}>"
 
 
@@ -51,16 +51,16 @@ STATIC_ROLES: Final = Records("static-role/", StaticRole, count_max=ROLES_MAX)
 
 
 def surplus(keys: Sequence[tuple[str, str]], current: str, most: int) -> list[str]:
-    """The keys to delete before a new one is made, so that there are at most `most`: the oldest ones, `current` last.
+    """Return the keys to delete so that at most `most` exist once a new one is created.
 
-    `keys` are pairs of a time, as AWS writes it, and a key.
+    The oldest keys are chosen first and `current` last. `keys` holds pairs of an AWS creation timestamp and a key ID.
     """
     oldest_first = [key for _, key in sorted(keys, key=lambda pair: (pair[1] == current, pair[0]))]
     return oldest_first[: max(0, len(keys) - most + 1)]
 
 
 def _changed(before: StaticRole | None, request: Request) -> StaticRole:
-    """The role with what the request gives. Raises BadRequest."""
+    """Apply a request's fields to a role. Raises BadRequest."""
     username = request.fields.get("username") or (before.username if before else "")
     if not username:
         raise BadRequest("missing 'username' parameter")
@@ -76,7 +76,7 @@ def _changed(before: StaticRole | None, request: Request) -> StaticRole:
 
 
 async def _write(engine: AWSEngine, request: Request) -> Response | None:
-    """Take a user over, or change how its keys are rotated."""
+    """Create a role and its first key, or update the role's rotation settings."""
     name = STATIC_ROLES.key(request)
     role = _changed(STATIC_ROLES.get(engine.view, name), request)
     if not role.access_key:
@@ -95,7 +95,7 @@ async def _write(engine: AWSEngine, request: Request) -> Response | None:
         try:
             await _rotate(engine, name)
         except Unavailable:
-            raise  # the task goes on
+            raise  # the task retries
         except RequestError:
             await _forget(engine, name)
             raise
@@ -110,20 +110,20 @@ async def _forget(engine: AWSEngine, name: str) -> None:
 
 
 async def _rotate(engine: AWSEngine, name: str) -> float | None:
-    """Make a new key if it is time; when the next one is due."""
+    """Rotate the key if it is due. Return the due time if that is still in the future."""
     async with engine.rotating:
         role = STATIC_ROLES.get(engine.view, name)
         if role is None:
             return None
         due = role.changed_at + role.rotation_period
         if role.access_key and due > engine.system.now():
-            return due  # a request and its task came together, and one was faster
+            return due  # a request and its task raced, and the other one already rotated
         await _replace_key(engine, name, role)
     return None
 
 
 async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
-    """Make a new key, after the oldest was deleted if there is no room, and give the next one its time."""
+    """Delete surplus keys, create a new key, and schedule the next rotation."""
     try:
         members = await engine.list_iam("rotate", "ListAccessKeys", UserName=role.username)
     except AWSRefused as error:
@@ -136,8 +136,8 @@ async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
     await engine.system.require_active()
     made = await _ask(engine, "CreateAccessKey", role.username)
     access_key, secret_key = (made.findtext(f".//{{*}}{part}", "") for part in ("AccessKeyId", "SecretAccessKey"))
-    with suppress(SystemAway):  # STS may be out of reach, and AWS does not show the secret again
-        # Readers get the key before meanwhile.
+    with suppress(SystemAway):  # STS may be unreachable, and AWS returns the secret key only once
+        # Readers get the previous key in the meantime.
         await engine.wait_for_key(AWSKeys(access_key, secret_key), ("sts", "GetCallerIdentity"))
     now = engine.system.now()
     with engine.view.transaction() as tx:
@@ -155,8 +155,8 @@ async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
 
 
 async def _delete(engine: AWSEngine, request: Request) -> Response | None:
-    """Delete the keys that were made for a role, then the role; its user stays."""
-    async with engine.rotating:  # a rotation that ended meanwhile would leave its new key in AWS
+    """Delete the keys created for a role, then the role. The IAM user remains."""
+    async with engine.rotating:  # a concurrent rotation would leave its new key in AWS
         role = STATIC_ROLES.find(engine, request)
         if role is not None:
             for key in filter(None, (role.access_key, role.previous_key)):
@@ -166,7 +166,7 @@ async def _delete(engine: AWSEngine, request: Request) -> Response | None:
 
 
 async def _delete_key(engine: AWSEngine, username: str, key: str) -> None:
-    """Delete a key, if it is there."""
+    """Delete an access key, ignoring one that does not exist."""
     await engine.system.require_active()
     try:
         await engine.iam("rotate", "DeleteAccessKey", UserName=username, AccessKeyId=key)
@@ -183,7 +183,7 @@ async def _ask(engine: AWSEngine, action: str, username: str) -> ET.Element:
 
 
 async def _read_key(engine: AWSEngine, request: Request) -> Response | None:
-    """The newest key, and when the next one is due."""
+    """Return the latest key and the time of the next rotation."""
     role = STATIC_ROLES.find(engine, request)
     if role is None:
         return None

@@ -1,7 +1,7 @@
-"""IAM users that last as long as their lease.
+"""IAM users that exist for the duration of their lease.
 
-A user is made by several calls, each of which may be the last one of this node. The intent is stored before the first,
-and its removal takes away whatever is there by then: see `sdk/intents.py`.
+Creating a user takes several calls, and the node may fail after any of them. The intent is stored before the first
+call, and its revocation removes whatever exists by then: see `sdk/intents.py`.
 """
 
 import asyncio
@@ -28,22 +28,22 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
 WAIT_SECONDS: Final = CALL_SECONDS_MAX + 5.0
-"""After this time nothing comes of a call any more that began before: AWS needs less than 5 seconds for one."""
+"""After this time, an earlier call can no longer take effect: AWS handles one in less than 5 seconds."""
 
 AGAIN_SECONDS: Final = 600.0
-"""AWS cannot end a call by itself that a node sends late, so a removal runs once more after this time."""
+"""AWS cannot abort a call that a node sends late, so the revocation runs a second time after this delay."""
 
 HIDDEN_SECONDS: Final = 60.0
-"""AWS may not show a new user at once: only after this time "no such user" means that there is none."""
+"""IAM is eventually consistent: "no such user" is conclusive only this long after the user's creation."""
 
 HIDDEN_PAUSES: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
-"""How long the making of a user waits, in seconds, each time that AWS does not find it."""
+"""Backoff in seconds between retries while a new user is not yet visible."""
 
 _Call = tuple[str, dict[str, str]]
 
 
 async def make_user(engine: AWSEngine, request: Request, name: str, role: Role) -> Response:
-    """A user with the rights of a role, and its access key."""
+    """Create an IAM user with the role's permissions, and return its access key."""
     template = engine.root().username_template
     if template and len({render_name(template, "name", name, IAM, now) for now in (0.0, 1.0)}) == 1:
         # Revoking one lease would delete the user of another.
@@ -62,9 +62,9 @@ async def make_user(engine: AWSEngine, request: Request, name: str, role: Role) 
             answer = await _do(engine, intent, action, parameters)
             is_made = True
     except Unavailable:
-        raise  # nobody knows whether that call was done
+        raise  # the outcome of the call is unknown
     except (AWSRefused, RequestError) as error:
-        with suppress(AWSRefused, RequestError):  # then it is removed later
+        with suppress(AWSRefused, RequestError):  # on failure, the intent revokes the user later
             if is_made:
                 await _remove(engine, user, made_at)
             await intent.drop()
@@ -75,7 +75,7 @@ async def make_user(engine: AWSEngine, request: Request, name: str, role: Role) 
 
 
 async def _do(engine: AWSEngine, intent: Intent, action: str, parameters: dict[str, str]) -> ET.Element:
-    """One call that makes a part of a user, again for some seconds while AWS does not find the user yet."""
+    """Send one creation call, retrying for a few seconds while the new user is not yet visible."""
     for pause in HIDDEN_PAUSES:
         await intent.check()
         try:
@@ -89,7 +89,7 @@ async def _do(engine: AWSEngine, intent: Intent, action: str, parameters: dict[s
 
 
 def calls_for(user: str, name: str, role: Role) -> Iterator[_Call]:
-    """The calls that make a user, in their order: the key comes last, when the user has its rights."""
+    """Yield the calls that create a user, in order. The key comes last, once the user has its permissions."""
     named = {"UserName": user}
     more = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
     yield "CreateUser", named | {"Path": role.user_path or "/"} | more | tags(role.iam_tags)
@@ -103,7 +103,7 @@ def calls_for(user: str, name: str, role: Role) -> Iterator[_Call]:
 
 
 def tags(given: dict[str, str]) -> dict[str, str]:
-    """Tags as parameters of a call."""
+    """Encode tags as parameters of an AWS call."""
     return {
         f"Tags.member.{number}.{part}": text
         for number, pair in enumerate(given.items(), 1)
@@ -120,7 +120,7 @@ _OUR_ATTACHMENTS: Final[tuple[_Attachment, ...]] = (
     ("ListUserPolicies", ".", "DeleteUserPolicy", "PolicyName"),
     ("ListAttachedUserPolicies", "{*}PolicyArn", "DetachUserPolicy", "PolicyArn"),
 )
-"""What a role gives a user, and AWS requires to be removed before the user. The keys come first, to end access."""
+"""What a role attaches to a user, which AWS requires to be removed first. Keys come first, to cut off access."""
 
 _OWN_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
     ("ListMFADevices", "{*}SerialNumber", "DeactivateMFADevice", "SerialNumber"),
@@ -133,11 +133,11 @@ _OWN_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
         "ServiceSpecificCredentialId",
     ),
 )
-"""What a user may have given itself, beside a console password."""
+"""Credentials that a user may have created for itself, in addition to a console password."""
 
 
 async def _remove(engine: AWSEngine, user: str, made_at: float) -> None:
-    """Remove a user with all it has. Raises Unavailable while AWS may not show it yet."""
+    """Delete a user and everything attached to it. Raises Unavailable while a new user may not be visible yet."""
     for attachment in _OUR_ATTACHMENTS:
         await _detach(engine, user, attachment)
     try:
@@ -152,7 +152,10 @@ async def _remove(engine: AWSEngine, user: str, made_at: float) -> None:
 
 
 async def _delete_own_credentials(engine: AWSEngine, user: str) -> None:
-    """Delete what a user gave itself. These permissions are optional: without one, DeleteUser names what remains."""
+    """Delete credentials that the user created for itself.
+
+    The permissions for these calls are optional: without one, DeleteUser reports what remains.
+    """
     with suppress(AWSRefused, SystemRefused):
         await _delete(engine, "DeleteLoginProfile", UserName=user)
     for attachment in _OWN_CREDENTIALS:
@@ -173,7 +176,7 @@ async def _detach(engine: AWSEngine, user: str, attachment: _Attachment) -> None
 
 
 async def _delete(engine: AWSEngine, action: str, **parameters: str) -> bool:
-    """Make a call that removes something, and return whether it existed."""
+    """Send a deletion call, and return whether its target existed."""
     try:
         await engine.iam("remove", action, **parameters)
     except AWSRefused as error:
