@@ -1,1 +1,1 @@
-"""Seals: what keeps the root key. `registry.py` is the list."""
+"""Seals, which protect the root key. `registry.py` lists them."""

@@ -1,4 +1,4 @@
-"""A seal whose calls are counted and timed."""
+"""A seal wrapper that records call metrics."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -8,11 +8,11 @@ from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.protocol import Seal, SealHealth
 
 Count = Callable[[str, float, bool], None]
-"""Takes `encrypt` or `decrypt`, the seconds it took, and whether it failed."""
+"""Receives `encrypt` or `decrypt`, the duration in seconds, and whether the call failed."""
 
 
 class CountedSeal:
-    """Does what another seal does."""
+    """Delegates to another seal, counting and timing its `wrap` and `unwrap` calls."""
 
     def __init__(self, seal: Seal, count: Count, clock: Callable[[], float] = time.perf_counter) -> None:
         self._seal = seal
@@ -21,34 +21,34 @@ class CountedSeal:
 
     @property
     def kind(self) -> str:
-        """The other's."""
+        """Return the underlying seal's type."""
         return self._seal.kind
 
     @property
     def stores_keys(self) -> bool:
-        """The other's."""
+        """Return whether the underlying seal supports auto-unseal."""
         return self._seal.stores_keys
 
     async def wrap(self, key: bytes) -> bytes:
-        """`wrap` of the counted seal, as `encrypt`."""
+        """Wrap a key, and record the call as `encrypt`."""
         with self._counted("encrypt"):
             return await self._seal.wrap(key)
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
-        """`unwrap` of the counted seal, as `decrypt`."""
+        """Unwrap a blob, and record the call as `decrypt`."""
         with self._counted("decrypt"):
             return await self._seal.unwrap(blob)
 
     def is_current(self, blob: bytes) -> bool:
-        """The other's."""
+        """Return whether the underlying seal's current key wrapped the blob."""
         return self._seal.is_current(blob)
 
     async def health(self) -> SealHealth:
-        """The other's."""
+        """Check the underlying seal's health."""
         return await self._seal.health()
 
     async def run(self) -> None:
-        """The other's."""
+        """Run the underlying seal's background work."""
         await self._seal.run()
 
     @contextmanager
@@ -61,5 +61,5 @@ class CountedSeal:
             self._count(operation, self._clock() - began, is_failed)
 
     def __repr__(self) -> str:
-        """The other's."""
+        """Show the underlying seal."""
         return repr(self._seal)

@@ -1,4 +1,4 @@
-"""The base of seals that use a key service: `transit` and `awskms`."""
+"""The shared implementation of seals that use a KMS: `transit` and `awskms`."""
 
 import operator
 from collections.abc import Callable
@@ -14,51 +14,51 @@ _PROBE: Final = b"is this seal healthy?"
 
 
 class KeyService(Protocol):
-    """The interface of a key service. Every call ends within a bounded time."""
+    """The interface of a KMS. Every `encrypt` and `decrypt` call has a timeout."""
 
     async def encrypt(self, data_key: bytes) -> WrappedKey:
-        """`data_key` under the service's current key. Raises SealUnavailable or SealRefused."""
+        """Encrypt `data_key` with the service's current key. Raises SealUnavailable or SealRefused."""
         ...
 
     async def decrypt(self, wrapped: WrappedKey) -> bytes:
-        """The plaintext of a ciphertext. Raises UnwrapFailed, SealUnavailable or SealRefused."""
+        """Decrypt a wrapped data key. Raises UnwrapFailed, SealUnavailable or SealRefused."""
         ...
 
     async def run(self) -> None:
-        """The same as `Seal.run`."""
+        """Run background work; see `Seal.run`."""
         ...
 
 
 class KMSSeal:
-    """Each key is encrypted here, under a data key of its own that the service wraps (see `seal/wrapped.py`)."""
+    """Envelope encryption: each key is encrypted locally with a new data key that the KMS wraps (`seal/wrapped.py`)."""
 
     stores_keys = True
 
     def __init__(self, kind: str, service: KeyService, is_same_key: Callable[[str, str], bool] = operator.eq) -> None:
-        """`is_same_key` tells whether two ids, as the service gives them, are of one key."""
+        """Initialize the seal. `is_same_key` returns whether two of the service's key IDs identify the same key."""
         self.kind = kind
         self._is_same_key = is_same_key
         self._service = service
-        self._current_id = ""  # not known before the service was asked
+        self._current_id = ""  # unknown until the first `wrap`
 
     async def wrap(self, key: bytes) -> bytes:
-        """`key` in an envelope whose data key the service wrapped. Raises SealUnavailable or SealRefused."""
+        """Encrypt `key` with a new data key that the KMS wraps. Raises SealUnavailable or SealRefused."""
         with SecretBytes(random_bytes(DATA_KEY_BYTES)) as data_key:
             wrapped = await self._service.encrypt(data_key.reveal())
             self._current_id = wrapped.key_id
             return seal_wrapped(data_key.reveal(), wrapped, key)
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
-        """The plaintext of a blob. Raises UnwrapFailed, SealUnavailable or SealRefused."""
+        """Decrypt a blob. Raises UnwrapFailed, SealUnavailable or SealRefused."""
         with SecretBytes(await self._service.decrypt(wrapped_key(blob))) as data_key:
             return SecretBytes(open_wrapped(data_key.reveal(), blob))
 
     def is_current(self, blob: bytes) -> bool:
-        """Whether the service's current key wrapped it; also while nobody has asked which one that is."""
+        """Return whether the service's current key wrapped the blob; True while that key is still unknown."""
         return not self._current_id or self._is_same_key(self._current_id, wrapped_key(blob).key_id)
 
     async def health(self) -> SealHealth:
-        """Wraps and unwraps something without meaning."""
+        """Check the KMS by wrapping and unwrapping a test value."""
         try:
             (await self.unwrap(await self.wrap(_PROBE))).wipe()
         except SealError as error:
@@ -66,9 +66,9 @@ class KMSSeal:
         return SealHealth(is_healthy=True)
 
     async def run(self) -> None:
-        """Run the service's own work, such as renewing its token."""
+        """Run the service's background work, such as token renewal."""
         await self._service.run()
 
     def __repr__(self) -> str:
-        """The service, which prints without secrets."""
+        """Show the service, whose `repr` omits secrets."""
         return f"<KMSSeal {self.kind} {self._service!r}>"

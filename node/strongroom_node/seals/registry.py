@@ -1,4 +1,4 @@
-"""The list of seals, and the function that makes one from its configuration stanza."""
+"""The registry of seal types, and seal creation from a configuration stanza."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -19,21 +19,21 @@ BUILTIN: Final = {
 }
 
 NOT_YET: Final = frozenset({"alicloudkms", "azurekeyvault", "gcpckms", "kmip", "ocikms", "pkcs11"})
-"""Seals of Vault and OpenBao that a configuration may name and this version lacks."""
+"""Seal types of Vault and OpenBao that this version does not support."""
 
 
 @dataclass(frozen=True, slots=True)
 class SealType:
-    """How a seal is declared: `SEAL` in its module, or what an entry point of the group leads to."""
+    """A seal's declaration: `SEAL` in its module, or the target of a `strongroom.seals` entry point."""
 
     name: str
     summary: str
     make: Callable[[Mapping[str, Any]], Seal]
-    """Takes the stanza's settings; raises SealConfigInvalid, whose message never holds a key."""
+    """Creates the seal from the stanza's settings. Raises SealConfigInvalid, whose message never contains a key."""
 
 
 def find_seal(kind: str) -> SealType:
-    """The declaration of a seal by its stanza's name. Raises SealConfigInvalid."""
+    """Return the declaration of a seal type. Raises SealConfigInvalid."""
     if (module := BUILTIN.get(kind)) is not None:
         declared = import_module(module).SEAL
     else:
@@ -48,5 +48,5 @@ def find_seal(kind: str) -> SealType:
 
 
 def make_seal(kind: str = "shamir", settings: Mapping[str, Any] | None = None) -> Seal:
-    """The seal of a configuration; Shamir's when there is no stanza. Raises SealConfigInvalid."""
+    """Create the configured seal; the default is Shamir. Raises SealConfigInvalid."""
     return find_seal(kind).make(dict(settings or {}))

@@ -1,4 +1,4 @@
-"""The `shamir` seal: the root key is encrypted under a key that only its share holders can put together."""
+"""The `shamir` seal: the root key is encrypted with an unseal key that is reconstructed from key shares."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -14,7 +14,7 @@ KEY_ID: Final = "shamir"
 
 
 class ShamirSeal:
-    """Without its key it only says what it is; `keyed` gives the one that works, for as long as it is needed."""
+    """The Shamir seal. It holds no key by default; `keyed` returns a temporary instance that can wrap and unwrap."""
 
     kind = "shamir"
     stores_keys = False
@@ -23,29 +23,29 @@ class ShamirSeal:
         self._key = key
 
     def keyed(self, unseal_key: bytes) -> "ShamirSeal":
-        """This seal with the key that shares were joined to. Raises UnwrapFailed for one of another length."""
+        """Return a seal with the key reconstructed from the shares. Raises UnwrapFailed if its length is wrong."""
         if len(unseal_key) != KEY_BYTES:
             raise UnwrapFailed(f"an unseal key has {KEY_BYTES} bytes")
         return ShamirSeal(SecretBytes(unseal_key))
 
     async def wrap(self, key: bytes) -> bytes:
-        """`key` encrypted with AES-256-GCM under the unseal key. Raises SealUnavailable without it."""
+        """Encrypt `key` with AES-256-GCM and the unseal key. Raises SealUnavailable without the unseal key."""
         return seal_envelope(self._required(), KEY_ID, key)
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
-        """The plaintext of a blob. Raises UnwrapFailed if the shares were wrong."""
+        """Decrypt a blob. Raises UnwrapFailed if the key shares were wrong."""
         return SecretBytes(open_envelope(self._required(), blob))
 
     def is_current(self, blob: bytes) -> bool:
-        """Always so for what this kind of seal wrapped: there is one key at a time."""
+        """Return whether a Shamir seal wrapped the blob; there is only one key at a time."""
         return envelope_key_id(blob) == KEY_ID
 
     async def health(self) -> SealHealth:
-        """Nothing of it can be away."""
+        """Report healthy: this seal has no external dependency."""
         return SealHealth(is_healthy=True)
 
     async def run(self) -> None:
-        """Nothing has to go on."""
+        """Do nothing: this seal has no background work."""
 
     def _required(self) -> bytes:
         if self._key is None:
@@ -53,12 +53,12 @@ class ShamirSeal:
         return self._key.reveal()
 
     def __repr__(self) -> str:
-        """Without the key."""
+        """Omit the key."""
         return f"<ShamirSeal {'without' if self._key is None else 'with'} key>"
 
 
 def make(_settings: Mapping[str, Any]) -> ShamirSeal:
-    """The stanza has no settings."""
+    """Create the seal. Its stanza has no settings."""
     return ShamirSeal()
 
 

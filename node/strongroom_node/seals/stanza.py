@@ -1,4 +1,4 @@
-"""Reading the settings of a seal's stanza. Messages name the setting, never its value: it may be a key."""
+"""Read the settings of a seal stanza. Errors name the setting but never its value, which may be a key."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -18,26 +18,26 @@ class Stanza:
     settings: Mapping[str, Any] = field(repr=False)
 
     def text(self, name: str, default: str = "") -> str:
-        """A setting, or the default if it is empty. Raises SealConfigInvalid for what is no string."""
+        """Return a string setting, or the default if it is empty. Raises SealConfigInvalid for another type."""
         value = self.settings.get(name, "")
         if not isinstance(value, str):
             raise self.invalid(f"{name} must be a string")
         return value or default
 
     def required(self, name: str) -> str:
-        """A setting that must be there. Raises SealConfigInvalid."""
+        """Return a required string setting. Raises SealConfigInvalid."""
         value = self.text(name)
         if not value:
             raise self.invalid(f"{name} is required")
         return value
 
     def flag(self, name: str) -> bool:
-        """A setting that is true or false, false unless given. Raises SealConfigInvalid."""
+        """Return a boolean setting, which defaults to false. Raises SealConfigInvalid."""
         value = str(self.settings.get(name, "")).strip().lower()
         if value not in _TRUE | _FALSE:
             raise self.invalid(f"{name} must be true or false")
         return value in _TRUE
 
     def invalid(self, reason: str) -> SealConfigInvalid:
-        """The error for a stanza that cannot work."""
+        """Build the error for an invalid stanza."""
         return SealConfigInvalid(f'seal "{self.kind}": {reason}')

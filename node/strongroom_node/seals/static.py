@@ -1,4 +1,4 @@
-"""The `static` seal: a 32-byte key from a file, the environment or the configuration opens the barrier by itself."""
+"""The `static` seal: auto-unseal with a 32-byte key from a file, the environment or the configuration."""
 
 import base64
 import binascii
@@ -16,11 +16,11 @@ from strongroom_storage.seal.protocol import SealHealth
 from strongroom_storage.seal.shares import KEY_BYTES
 
 _VALUE_BYTES_MAX: Final = 4096
-"""Far above a key in any spelling; a device or a log named by mistake is not read to its end."""
+"""Far larger than a key in any encoding. Bounds the read if the path is mistakenly a device or a log file."""
 
 
 class StaticSeal:
-    """AES-256-GCM under a configured key. Every blob names its key, so the previous key can still open it."""
+    """AES-256-GCM with a configured key. Every blob records its key ID, so the previous key can still decrypt it."""
 
     kind = "static"
     stores_keys = True
@@ -30,11 +30,11 @@ class StaticSeal:
         self._keys = dict(keys)
 
     async def wrap(self, key: bytes) -> bytes:
-        """`key` under the current key."""
+        """Encrypt `key` with the current key."""
         return seal_envelope(self._keys[self._current_id].reveal(), self._current_id, key)
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
-        """The plaintext of a blob under the current or the previous key. Raises UnwrapFailed."""
+        """Decrypt a blob with the current or the previous key. Raises UnwrapFailed."""
         key_id = envelope_key_id(blob)
         key = self._keys.get(key_id)
         if key is None:
@@ -42,26 +42,26 @@ class StaticSeal:
         return SecretBytes(open_envelope(key.reveal(), blob))
 
     def is_current(self, blob: bytes) -> bool:
-        """True if the current key has wrapped the blob."""
+        """Return whether the current key wrapped the blob."""
         return envelope_key_id(blob) == self._current_id
 
     async def health(self) -> SealHealth:
-        """The key is in memory: always there."""
+        """Report healthy: the key is in memory."""
         return SealHealth(is_healthy=True)
 
     async def run(self) -> None:
-        """Nothing has to go on."""
+        """Do nothing: this seal has no background work."""
 
     def __repr__(self) -> str:
-        """The key's id only."""
+        """Show only the key ID."""
         return f"<StaticSeal {self._current_id!r}>"
 
 
 def read_key(setting: str, value: str, environment: Mapping[str, str] | None = None) -> SecretBytes:
-    """The key that a setting holds or leads to: `file://PATH`, `env://NAME`, or the key itself.
+    """Load a key from a setting: `file://PATH`, `env://NAME`, or the key itself.
 
-    The key is 32 raw bytes, or those in hexadecimal or base64 (either alphabet); a final line break is ignored.
-    Raises SealConfigInvalid, which names the setting and never the value.
+    The key is 32 bytes: raw, in hexadecimal, or in base64 (either alphabet). A trailing newline is ignored. Raises
+    SealConfigInvalid, which names the setting but never the key.
     """
     if value.startswith("file://"):
         raw = _read_file(setting, Path(value.removeprefix("file://")))
@@ -82,7 +82,7 @@ def read_key(setting: str, value: str, environment: Mapping[str, str] | None = N
 
 
 def make(settings: Mapping[str, Any]) -> StaticSeal:
-    """The seal of a stanza. Raises SealConfigInvalid."""
+    """Create the seal from its stanza. Raises SealConfigInvalid."""
     stanza = Stanza("static", settings)
     current_id = stanza.required("current_key_id")
     keys = {current_id: read_key("current_key", stanza.required("current_key"))}
@@ -90,14 +90,14 @@ def make(settings: Mapping[str, Any]) -> StaticSeal:
     if bool(previous_id) != bool(previous):
         raise stanza.invalid("previous_key and previous_key_id belong together")
     if previous_id:
-        if previous_id == current_id:  # a blob could not say which of the two opens it
+        if previous_id == current_id:  # a blob's key ID would be ambiguous
             raise stanza.invalid("current_key_id and previous_key_id must differ")
         keys[previous_id] = read_key("previous_key", previous)
     return StaticSeal(current_id, keys)
 
 
 def _suggest_fix(value: str) -> str:
-    """Explain a value that is no key. A mistyped key may start with a slash, so only an existing path is repeated."""
+    """Return a hint for an invalid key. A mistyped key may start with a slash, so only an existing path is echoed."""
     if value.startswith(("file://", "env://")):
         return f"; {value} holds something else (`openssl rand -base64 32` generates a key)"
     if os.path.isfile(value):  # noqa: PTH113 -- Path.is_file raises for a name that is too long

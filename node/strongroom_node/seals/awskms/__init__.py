@@ -1,9 +1,9 @@
-"""The `awskms` seal: a key of AWS KMS opens the barrier.
+"""The `awskms` seal: auto-unseal with an AWS KMS key.
 
-Envelope encryption rather than KMS' own `Encrypt` of the keys themselves, although they would fit: what KMS and the
-network to it see is a random data key, used once. See `strongroom_storage.seal.wrapped`.
+It uses envelope encryption, although the keys would fit in a KMS `Encrypt` call: KMS and the network see only a random,
+single-use data key. See `strongroom_storage.seal.wrapped`.
 
-The SDK is an optional dependency and is loaded when a configuration names this seal.
+The AWS SDK is an optional dependency, imported only when the configuration uses this seal.
 """
 
 from collections.abc import Mapping
@@ -20,7 +20,7 @@ SDK: Final = "aiobotocore"
 
 
 def make(settings: Mapping[str, Any]) -> KMSSeal:
-    """The seal of a stanza. Asks nobody yet. Raises SealConfigInvalid, also if the SDK is not installed."""
+    """Create the seal from its stanza, without calling AWS. Raises SealConfigInvalid, also if the SDK is missing."""
     stanza = Stanza(KIND, settings)
     checked = read_settings(stanza)
     if find_spec(SDK) is None:

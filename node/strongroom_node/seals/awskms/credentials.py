@@ -12,22 +12,22 @@ from strongroom_node.seals.awskms.settings import AWSSettings
 from strongroom_storage.seal.errors import SealRefused
 
 _AGAIN_SECONDS: Final = 300.0
-"""A role is taken on anew when this much of its time is left: clocks differ, and a call takes some seconds."""
+"""Assume the role again this long before its credentials expire, to allow for clock skew and call latency."""
 
 _TOKEN_BYTES_MAX: Final = 64 << 10
-"""Above what STS takes as a web identity token."""
+"""Larger than the largest web identity token that STS accepts."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Taken:
-    """A role's credentials, as arguments of a client, and the Unix second of their end."""
+    """An assumed role's credentials as client arguments, and their expiry in Unix seconds."""
 
     arguments: dict[str, str] = field(repr=False)
     ends: float
 
 
 class Credentials:
-    """Makes the arguments that sign a client's calls. Prints without them."""
+    """Provides the credential arguments of an AWS client. The `repr` omits them."""
 
     def __init__(self, session: AioSession, settings: AWSSettings, now: Callable[[], float] = time.time) -> None:
         self._session = session
@@ -36,9 +36,9 @@ class Credentials:
         self._taken: _Taken | None = None
 
     async def arguments(self, connection: dict[str, Any]) -> dict[str, str]:
-        """For `create_client`; empty where the SDK shall look for itself. `connection` are the other arguments.
+        """Return the credential arguments for `create_client`; empty to use the SDK's default credential chain.
 
-        Raises what AWS and the SDK raise, and SealRefused.
+        `connection` holds the other client arguments. Raises SealRefused, and propagates AWS and SDK errors.
         """
         settings = self._settings
         if not settings.role_arn:
@@ -59,7 +59,7 @@ class Credentials:
         role = {"RoleArn": settings.role_arn, "RoleSessionName": settings.role_session_name}
         if settings.web_identity_token_file:
             from aiobotocore.config import AioConfig  # noqa: PLC0415 -- the SDK loads on use
-            from botocore import UNSIGNED  # noqa: PLC0415 -- the same
+            from botocore import UNSIGNED  # noqa: PLC0415 -- the SDK loads on use
 
             token = _read_token(settings.web_identity_token_file)
             unsigned = connection | {"config": connection["config"].merge(AioConfig(signature_version=UNSIGNED))}
@@ -77,12 +77,12 @@ class Credentials:
         return _Taken(arguments, given["Expiration"].timestamp())
 
     def __repr__(self) -> str:
-        """Nothing of them."""
+        """Omit the credentials."""
         return "<Credentials>"
 
 
 def _read_token(path: str) -> str:
-    """The token in a file that others renew. Raises SealRefused."""
+    """Read the web identity token from a file that is renewed externally. Raises SealRefused."""
     try:
         with Path(path).open("rb") as file:
             return file.read(_TOKEN_BYTES_MAX).decode().strip()

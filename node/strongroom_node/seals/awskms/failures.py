@@ -1,6 +1,6 @@
-"""Classifies failed calls to AWS: try again later, configuration error, or a foreign key blob. Pure.
+"""Classify failed AWS calls as retryable, a configuration error, or a blob wrapped by another key. No I/O.
 
-Codes are shown, messages are not: they name accounts and roles, and some repeat what was signed.
+Error codes are reported but AWS messages are not: they name accounts and roles, and some echo the signed request.
 """
 
 from typing import Final
@@ -44,13 +44,13 @@ _UNANSWERED: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ...], ty
     ),
     ((exceptions.ConnectionError, exceptions.HTTPClientError), SealUnavailable, "the AWS endpoint cannot be reached"),
 )
-"""What calls end with that AWS did not answer; the first that fits counts."""
+"""Errors of calls that got no response from AWS. The first match applies."""
 
 _CODE_CHARACTERS_MAX: Final = 64
 
 
 def failure(operation: str, error: Exception) -> SealError:
-    """The error to raise for what a call of `operation` (`Encrypt`...) ended with."""
+    """Return the seal error for an exception from an AWS operation such as `Encrypt`."""
     if isinstance(error, exceptions.ClientError):
         return _answered(error)
     for kinds, meaning, words in _UNANSWERED:
@@ -60,7 +60,7 @@ def failure(operation: str, error: Exception) -> SealError:
 
 
 def _answered(error: exceptions.ClientError) -> SealError:
-    operation = error.operation_name  # perhaps one on the way to the call, such as AssumeRole
+    operation = error.operation_name  # may be a preparatory call, such as AssumeRole
     code = str(error.response.get("Error", {}).get("Code", ""))[:_CODE_CHARACTERS_MAX]
     status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
     code = code if code.isascii() and code.isalnum() else str(status)

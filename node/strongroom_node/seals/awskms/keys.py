@@ -1,4 +1,4 @@
-"""Data keys under a key of AWS KMS."""
+"""Wrap and unwrap data keys with an AWS KMS key."""
 
 import asyncio
 from typing import Any, Final, TypeVar
@@ -17,16 +17,19 @@ from strongroom_storage.seal.wrapped import WrappedKey
 V = TypeVar("V")
 
 CALL_SECONDS_MAX: Final = 20.0
-"""For a call with all that it needs: perhaps the metadata service, perhaps a role, then two attempts."""
+"""Timeout for an entire call: possibly the metadata service and assuming a role, then two attempts."""
 
 _ATTEMPT: Final = {"connect_timeout": 5, "read_timeout": 10, "retries": {"mode": "standard", "total_max_attempts": 2}}
 
 CONTEXT: Final = {"application": "strongroom", "purpose": "seal"}
-"""Authenticated by KMS with each key. An IAM policy can demand it, and CloudTrail shows it."""
+"""The encryption context, which KMS authenticates. An IAM policy can require it, and CloudTrail logs it."""
 
 
 class AWSKeys:
-    """Needs `kms:Encrypt` and `kms:Decrypt` for the key; `kms:DescribeKey` too unless it is named by its ARN."""
+    """An AWS KMS key service.
+
+    It needs `kms:Encrypt` and `kms:Decrypt` on the key, and `kms:DescribeKey` unless the key is specified by ARN.
+    """
 
     def __init__(self, settings: AWSSettings) -> None:
         self._settings = settings
@@ -38,20 +41,20 @@ class AWSKeys:
         self._known_region = ""
 
     async def encrypt(self, data_key: bytes) -> WrappedKey:
-        """The ciphertext; its key id is the ARN of the key itself, also if an alias was named.
+        """Encrypt a data key. Raises SealUnavailable or SealRefused.
 
-        So an alias that leads to another key makes what was wrapped before not current.
-        Raises SealUnavailable or SealRefused.
+        The result's key ID is the ARN of the key itself, even if an alias is configured. Pointing the alias at another
+        key therefore makes earlier blobs not current.
         """
         answer = await self._call("Encrypt", KeyId=self._settings.key_id, Plaintext=data_key, EncryptionContext=CONTEXT)
         return WrappedKey(_value(answer, "KeyId", str), _value(answer, "CiphertextBlob", bytes))
 
     async def decrypt(self, wrapped: WrappedKey) -> bytes:
-        """The data key. Raises UnwrapFailed, SealUnavailable or SealRefused.
+        """Decrypt a data key. Raises UnwrapFailed, SealUnavailable or SealRefused.
 
-        A key is asked for by name: else KMS would take whichever key a ciphertext names, and who can write to our
-        disk could have us work under a key of theirs. It may be another than the configured one, which is so when an
-        alias has moved on, but it must belong to the same account.
+        The request names the key explicitly. Otherwise KMS would use whichever key the ciphertext names, and an
+        attacker with write access to the disk could make the node use the attacker's key. The key may differ from the
+        configured one, for example after an alias has changed, but it must belong to the same account.
         """
         if not account_of(wrapped.key_id) or account_of(wrapped.key_id) != await self._own_account():
             raise UnwrapFailed("the stored key was wrapped by a key of another AWS account")
@@ -61,7 +64,7 @@ class AWSKeys:
         return _value(answer, "Plaintext", bytes)
 
     async def run(self) -> None:
-        """Nothing has to go on: roles are taken on again when they are needed."""
+        """Do nothing: roles are assumed again on demand."""
 
     async def _own_account(self) -> str:
         if not self._account:
@@ -70,7 +73,7 @@ class AWSKeys:
         return self._account
 
     async def _call(self, operation: str, *, KeyId: str, **parameters: Any) -> dict[str, Any]:  # noqa: N803 -- AWS' name
-        """One call, with a client of its own: there is one now and then, and none to be kept alive or closed."""
+        """Call KMS with a new client. Calls are rare, so no client needs to be kept alive or closed later."""
         try:
             async with asyncio.timeout(CALL_SECONDS_MAX):
                 region = await self._region()
@@ -82,10 +85,10 @@ class AWSKeys:
                     answer: dict[str, Any] = await call[operation](KeyId=in_region(KeyId, region), **parameters)
                     return answer
         except (BotoCoreError, ClientError, TimeoutError, ValueError) as error:
-            raise failure(operation, error) from None  # what AWS said may name more than is to be shown
+            raise failure(operation, error) from None  # the AWS message may disclose too much
 
     async def _region(self) -> str:
-        """Of the stanza or the AWS files, else that of the instance, else the one that Vault takes then."""
+        """Return the region from the stanza, the AWS files or the instance metadata, or else Vault's default."""
         if not self._known_region:
             self._known_region = self._settings.region or self._session.get_config_variable("region") or ""
         if not self._known_region:
@@ -93,7 +96,7 @@ class AWSKeys:
         return self._known_region or REGION_DEFAULT
 
     def __repr__(self) -> str:
-        """Which key, where."""
+        """Show the key ID and the region."""
         return f"{self._settings.key_id} in {self._settings.region or 'its region'}"
 
 

@@ -1,4 +1,4 @@
-"""The stanza `seal "awskms"`, checked."""
+"""Parse and validate the `seal "awskms"` stanza."""
 
 from dataclasses import dataclass, field
 from typing import Final
@@ -12,7 +12,7 @@ ROLE_SESSION_NAME_DEFAULT: Final = "strongroom-seal"
 
 @dataclass(frozen=True, slots=True)
 class AWSSettings:
-    """Which key, and who asks for it. What is empty is left to the SDK: its environment, profiles and metadata."""
+    """The KMS key and the credentials. For empty fields the SDK uses its environment, profiles and metadata."""
 
     key_id: str
     region: str = ""
@@ -28,12 +28,12 @@ class AWSSettings:
 
     @property
     def account(self) -> str:
-        """The account of the key, if its id has it."""
+        """Return the key's AWS account if the key ID is an ARN, otherwise an empty string."""
         return account_of(self.key_id)
 
 
 def read_settings(stanza: Stanza) -> AWSSettings:
-    """Raises SealConfigInvalid for what can never work."""
+    """Parse the stanza. Raises SealConfigInvalid for invalid settings."""
     settings = AWSSettings(
         key_id=stanza.required("kms_key_id"),
         region=stanza.text("region"),
@@ -59,13 +59,13 @@ def read_settings(stanza: Stanza) -> AWSSettings:
 
 
 def account_of(key: str) -> str:
-    """The account in an ARN such as `arn:aws:kms:eu-west-1:111122223333:key/...`; empty for an id or an alias."""
+    """Return the account of an ARN such as `arn:aws:kms:eu-west-1:111122223333:key/...`; "" for a key ID or alias."""
     parts = key.split(":")
     return parts[4] if len(parts) > 5 and parts[0] == "arn" else ""
 
 
 def in_region(key: str, region: str) -> str:
-    """The ARN of a key as a Region knows it: each replica of a multi-Region key has one of its own."""
+    """Return a key's ARN in a region. Each replica of a multi-Region key has its own ARN."""
     parts = key.split(":")
     if len(parts) == 6 and parts[5].startswith("key/mrk-"):
         parts[3] = region
@@ -73,7 +73,7 @@ def in_region(key: str, region: str) -> str:
 
 
 def is_same_key(one: str, other: str) -> bool:
-    """Whether two ARNs are of one key, or of replicas of one."""
+    """Return whether two ARNs identify the same key or replicas of it."""
     return in_region(one, "") == in_region(other, "")
 
 

@@ -1,4 +1,4 @@
-"""The `transit` seal: a key of the transit engine of another Strongroom, Vault or OpenBao opens the barrier."""
+"""The `transit` seal: auto-unseal with a transit key on another Strongroom, Vault or OpenBao server."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -13,7 +13,7 @@ KIND: Final = "transit"
 
 
 def make(settings: Mapping[str, Any]) -> KMSSeal:
-    """The seal of a stanza. Asks nobody yet. Raises SealConfigInvalid."""
+    """Create the seal from its stanza, without contacting the server. Raises SealConfigInvalid."""
     return KMSSeal(KIND, TransitKeys(read_settings(Stanza(KIND, settings))))
 
 

@@ -1,4 +1,4 @@
-"""Sends one request to another server's API, with limits for time, size and redirects."""
+"""An HTTP client for the transit server, with limits on time, response size and redirects."""
 
 import asyncio
 from typing import Any, Final
@@ -10,10 +10,10 @@ from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
 CALL_SECONDS_MAX: Final = 10.0
-"""A healthy server answers in milliseconds. The lock of the ceremonies may be held meanwhile."""
+"""A healthy server responds in milliseconds. The ceremony lock may be held during the call."""
 
 ANSWER_BYTES_MAX: Final = 64 << 10
-"""A hundred times a real answer."""
+"""About a hundred times the size of a real response."""
 
 _WORDS_CHARACTERS_MAX: Final = 200
 _REDIRECTS: Final = frozenset({301, 302, 307, 308})
@@ -21,38 +21,38 @@ _BUSY: Final = frozenset({412, 429, 472, 473})
 
 
 class TransitAnswer(msgspec.Struct):
-    """The fields of an answer that are used."""
+    """The response fields that the seal uses."""
 
     data: dict[str, Any] | None = None
     auth: dict[str, Any] | None = None
     errors: list[str] | None = None
 
     def __repr__(self) -> str:
-        """Without keys and tokens."""
+        """Omit keys and tokens."""
         return "<TransitAnswer>"
 
 
 class CallRefused(SealError):
-    """The server answered that this question cannot be right (400); its caller knows what that means."""
+    """The server rejected the request with status 400. The meaning depends on the operation."""
 
 
 class TransitClient:
-    """A connection for each question: there is one now and then, and none to be kept alive or closed."""
+    """Opens one connection per request. Requests are rare, so none needs to be kept alive or closed later."""
 
     def __init__(self, settings: TransitSettings) -> None:
         self._settings = settings
 
     async def post(self, path: str, body: dict[str, Any]) -> TransitAnswer:
-        """The answer to a POST below `/v1/`. Raises SealUnavailable, SealRefused or CallRefused.
+        """Send a POST to a path below `/v1/`. Raises SealUnavailable, SealRefused or CallRefused.
 
-        What is raised names neither the address nor the token, and its cause is cut off: it might.
+        Errors contain neither the address nor the token. Their cause is suppressed, because it might.
         """
         settings = self._settings
         url = f"{settings.address}/v1/{path}"
         try:
             async with asyncio.timeout(CALL_SECONDS_MAX):
                 answer = await self._post(url, body)
-                if answer.status in _REDIRECTS:  # as from a standby to its active node; once, and never away from TLS
+                if answer.status in _REDIRECTS:  # e.g. standby to active; followed once, with the same scheme
                     target = answer.headers.get("location", "")
                     if not target.startswith(url.partition("://")[0] + "://"):
                         raise SealUnavailable("a redirect of the server leads elsewhere")
@@ -86,7 +86,7 @@ class TransitClient:
         return headers
 
     def _read(self, status: int, body: bytes) -> TransitAnswer:
-        """The answer of a good status; the error of any other."""
+        """Decode a 200 response, or raise the error for any other status."""
         try:
             answer = msgspec.json.decode(body, type=TransitAnswer)
         except (msgspec.DecodeError, RecursionError):
@@ -109,7 +109,7 @@ class TransitClient:
         raise SealRefused(told)
 
     def _words(self, errors: list[str]) -> str:
-        """What the server says, of bounded length, on one line, and without our token should it be there."""
+        """Format the server's errors as one line of bounded length, with the token redacted."""
         text = "; ".join(" ".join(error.split()) for error in errors)
         if self._settings.token:
             text = text.replace(self._settings.token, "<token>")

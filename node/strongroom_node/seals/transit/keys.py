@@ -1,4 +1,4 @@
-"""Data keys under a key of another server's transit engine."""
+"""Wrap and unwrap data keys with a transit key on another server."""
 
 import base64
 import re
@@ -15,14 +15,14 @@ _NOT_TRANSIT: Final = "the answer is not a transit engine's"
 
 
 class TransitKeys:
-    """Needs `update` on `<mount>/encrypt/<key>` and `<mount>/decrypt/<key>`, and nothing else."""
+    """A transit key service. It needs only `update` on `<mount>/encrypt/<key>` and `<mount>/decrypt/<key>`."""
 
     def __init__(self, settings: TransitSettings) -> None:
         self._settings = settings
         self._client = TransitClient(settings)
 
     async def encrypt(self, data_key: bytes) -> WrappedKey:
-        """The ciphertext, under the key's newest version. Raises SealUnavailable or SealRefused."""
+        """Encrypt a data key with the latest key version. Raises SealUnavailable or SealRefused."""
         plaintext = base64.b64encode(data_key).decode()
         try:
             answer = await self._client.post(self._settings.path("encrypt"), {"plaintext": plaintext})
@@ -37,7 +37,7 @@ class TransitKeys:
         return WrappedKey(key_id, ciphertext.encode())
 
     async def decrypt(self, wrapped: WrappedKey) -> bytes:
-        """The data key, under whichever version. Raises UnwrapFailed, SealUnavailable or SealRefused."""
+        """Decrypt a data key of any key version. Raises UnwrapFailed, SealUnavailable or SealRefused."""
         try:
             ciphertext = wrapped.ciphertext.decode("ascii")
         except UnicodeDecodeError:
@@ -54,12 +54,12 @@ class TransitKeys:
             raise SealUnavailable(_NOT_TRANSIT) from None
 
     async def run(self) -> None:
-        """Renew the token, unless that is somebody else's business or there is none."""
+        """Keep renewing the token, unless there is none or `disable_renewal` is set."""
         if self._settings.is_renewed and self._settings.token:
             await Renewal(self._client).run()
 
     def __repr__(self) -> str:
-        """Where the key is."""
+        """Show the key's path and the server's address."""
         settings = self._settings
         return f"{settings.mount_path}/{settings.key_name} at {settings.address}"
 

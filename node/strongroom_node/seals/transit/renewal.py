@@ -1,4 +1,4 @@
-"""Keeps the token of a transit seal alive: without it the next start would stay sealed."""
+"""Renew the token of a transit seal. With an expired token, the node would stay sealed after a restart."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -10,11 +10,11 @@ from strongroom_node.seals.transit.client import CallRefused, TransitAnswer
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
 RETRY_SECONDS: Final = 10.0
-"""Of the third of its life that a token has left when it is due, even a token of a minute leaves room for one retry."""
+"""Renewal starts with a third of the TTL left, so even a one-minute token allows one retry."""
 
 _SECONDS_MIN: Final = 1.0
 _RENEW_AT: Final = 2 / 3
-"""As Vault's own clients do."""
+"""The fraction of the TTL after which to renew, as in Vault's clients."""
 
 log = structlog.get_logger(__name__)
 
@@ -23,26 +23,26 @@ class Asks(Protocol):
     """The part of a client that renewal needs."""
 
     async def post(self, path: str, body: dict[str, object]) -> TransitAnswer:
-        """The answer to a POST. Raises SealUnavailable, SealRefused or CallRefused."""
+        """Send a POST and return the response. Raises SealUnavailable, SealRefused or CallRefused."""
         ...
 
 
 def pause_seconds(lease_seconds: float, *, is_renewable: bool) -> float | None:
-    """How long to wait before renewing a token again; None if it has no end, or none that we could put off."""
+    """Return the delay until the next renewal, or None if the token never expires or is not renewable."""
     if not is_renewable or lease_seconds <= 0:
         return None
     return max(lease_seconds * _RENEW_AT, _SECONDS_MIN)
 
 
 class Renewal:
-    """Renews at two thirds of the token's life, for as long as the server lets it."""
+    """Renews the token after two thirds of its TTL, for as long as the server allows."""
 
     def __init__(self, client: Asks, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         self._client = client
         self._pause = pause
 
     async def run(self) -> None:
-        """Until cancelled, or until there is nothing left to renew."""
+        """Renew the token until the task is canceled or renewal is no longer possible."""
         is_late = was_renewed = False
         while True:
             try:
@@ -72,7 +72,7 @@ class Renewal:
 
 
 def _lease(answer: TransitAnswer) -> tuple[float, bool]:
-    """The life of the token in seconds, and whether it can be renewed."""
+    """Return the token's TTL in seconds, and whether it is renewable."""
     auth = answer.auth or {}
     seconds = auth.get("lease_duration")
     return (float(seconds) if isinstance(seconds, int) else 0.0), auth.get("renewable") is True

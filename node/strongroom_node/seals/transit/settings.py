@@ -1,4 +1,4 @@
-"""The stanza `seal "transit"`, checked."""
+"""Parse and validate the `seal "transit"` stanza."""
 
 import ssl
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ _TLS_FILES: Final = ("tls_ca_cert", "tls_client_cert", "tls_client_key")
 
 @dataclass(frozen=True, slots=True)
 class TransitSettings:
-    """Where the key is and how to get there. Prints without the token."""
+    """The transit key's location and the connection settings. The `repr` omits the token."""
 
     address: str
     mount_path: str
@@ -27,19 +27,19 @@ class TransitSettings:
     tls_server_name: str = ""
 
     def path(self, operation: str) -> str:
-        """The path of an operation of the transit engine with the key, below `/v1/`."""
+        """Return the path below `/v1/` of a transit operation with this key."""
         return f"{quote(self.mount_path)}/{operation}/{quote(self.key_name, safe='')}"
 
 
 def read_settings(stanza: Stanza) -> TransitSettings:
-    """Raises SealConfigInvalid for what can never work. Reads the certificates' files, which are not read again."""
+    """Parse the stanza and load its TLS files, which are never reloaded. Raises SealConfigInvalid."""
     address = _address(stanza)
     mount_path = stanza.required("mount_path").strip("/")
     if not mount_path or ".." in mount_path.split("/"):
         raise stanza.invalid("mount_path is not the path of a mount")
     token, namespace = stanza.text("token"), stanza.text("namespace").strip("/")
     for name, value in (("token", token), ("namespace", namespace)):
-        if not value.isascii() or not value.isprintable():  # they travel as headers
+        if not value.isascii() or not value.isprintable():  # both are sent as HTTP headers
             raise stanza.invalid(f"{name} has characters that it cannot have")
     return TransitSettings(
         address=address,
@@ -69,7 +69,7 @@ def _address(stanza: Stanza) -> str:
 
 
 def _tls(stanza: Stanza) -> ssl.SSLContext:
-    """TLS 1.2 or newer. A given CA replaces the system's."""
+    """Build a context for TLS 1.2 or later. A configured CA replaces the system's CAs."""
     ca_file, certificate, key = (stanza.text(name) for name in _TLS_FILES)
     if bool(certificate) != bool(key):
         raise stanza.invalid("tls_client_cert and tls_client_key belong together")
@@ -85,7 +85,7 @@ def _tls(stanza: Stanza) -> ssl.SSLContext:
             context.load_default_certs()
         if certificate:
             load_certificate_files(context, certificate, key)
-    except OSError as error:  # ssl.SSLError is one too
+    except OSError as error:  # includes ssl.SSLError
         raise stanza.invalid(f"cannot read a TLS file: {error.strerror or 'not PEM'}") from None
     except ValueError as error:
         raise stanza.invalid(f"tls_client_key: {error}") from None
