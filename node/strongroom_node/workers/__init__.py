@@ -1,1 +1,1 @@
-"""Workers: further processes of a node that answer clients, to use more than one processor core."""
+"""Workers: additional processes that serve client requests, so that a node can use several CPU cores."""

@@ -1,6 +1,6 @@
 """`python -m strongroom_node.workers`: the program that the core process starts for each worker.
 
-The arguments are its version and descriptors that it has left open.
+The arguments are three inherited file descriptors and the version of the core process.
 """
 
 import asyncio
@@ -12,12 +12,12 @@ import sys
 
 
 def main(own: int, requests: int, board: int, version: str) -> None:
-    """Run a worker over its three descriptors, for a core process of that version."""
-    gc.disable()  # while it loads, as in the command `server`; `tuning.settle` enables it
+    """Run a worker on its three file descriptors. Exit if `version` differs from the worker's own."""
+    gc.disable()  # during imports, as in the `server` command; `tuning.settle` enables it again
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        # They often reach all processes of a service at once. The core process says when it is time to go.
+        # Signals often reach all processes of a service at once. The core process decides when a worker exits.
         signal.signal(number, signal.SIG_IGN)
-    import uvloop  # noqa: PLC0415  -- these take half a second, in which a signal would end it
+    import uvloop  # noqa: PLC0415  -- importing takes half a second, so ignore the signals first
 
     from strongroom_node.core.founding import PRODUCT_VERSION  # noqa: PLC0415
     from strongroom_node.server import hardening  # noqa: PLC0415
@@ -25,7 +25,7 @@ def main(own: int, requests: int, board: int, version: str) -> None:
     from strongroom_node.workers.service import Service  # noqa: PLC0415
 
     if version != PRODUCT_VERSION:
-        # Files are replaced while the node runs on. What both share in memory may have another shape now.
+        # The package was upgraded while the node runs, so the shared memory layout may differ.
         sys.exit(
             f"this worker is of version {PRODUCT_VERSION}, its node is not: restart the node to have workers again"
         )
@@ -37,9 +37,9 @@ def main(own: int, requests: int, board: int, version: str) -> None:
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(serve())
-        os._exit(0)  # it only reads: there is nothing to be closed
+        os._exit(0)  # a worker only reads, so nothing needs closing
 
 
 if __name__ == "__main__":
     one, two, three, *told = sys.argv[1:]
-    main(int(one), int(two), int(three), "".join(told))  # the first release tells no version
+    main(int(one), int(two), int(three), "".join(told))  # the first release passes no version

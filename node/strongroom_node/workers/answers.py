@@ -1,4 +1,4 @@
-"""Answers the messages of a worker, in the core process: its orders, and the requests that it forwards."""
+"""Handle workers' messages in the core process: control requests and forwarded client requests."""
 
 import socket
 from collections.abc import Awaitable, Callable, Sequence
@@ -48,12 +48,15 @@ _DONE: Final = Reply({}, b"")
 
 
 class Answers:
-    """Serves the workers of a node. Whatever one of them passes on is as good as if it had come to this process."""
+    """Serves a node's workers. What a worker forwards is trusted as if this process had received it."""
 
     def __init__(
         self, core: "Core", listeners: Sequence[Listener], log: Log, store: str, locks_memory: Callable[[], bool]
     ) -> None:
-        """`store` is the folder of the live store; `locks_memory` says whether this process could."""
+        """Register the handlers.
+
+        `store` is the directory of the live store. `locks_memory` returns whether this process locked its memory.
+        """
         self._core = core
         self._listeners = listeners
         self._log = log
@@ -70,26 +73,26 @@ class Answers:
         }
 
     async def answer(self, process: "Process", forwarded: Forwarded) -> Reply:
-        """Answer what a worker forwards."""
+        """Dispatch a worker's message by kind, and return the reply."""
         try:
             return await self._kinds[forwarded.header[KIND]](process, forwarded.payload)
         except RedirectToActive as error:
             return Reply({REDIRECT: error.address}, b"")
-        except Exception as error:  # noqa: BLE001 -- the edge: whatever happened inside becomes an answer
+        except Exception as error:  # noqa: BLE001 -- the process boundary: every error becomes a response
             return encode_answer(answer_to(error))
 
     def take_back(self, message: bytes, client: socket.socket) -> None:
-        """Serve a connection that a worker cannot serve."""
+        """Serve a connection that a worker has handed back."""
         number, peer = read_connection(message)
         self._listeners[number].welcome(client, peer, is_inside=True)
 
     def write(self, process: "Process", message: bytes) -> None:
-        """Log what a worker has to say."""
+        """Write a worker's log message."""
         logged = msgpack.decode(message[len(LOGGED) :], type=Logged)
         if LEVELS[logged.level] >= self._log.number_of(logged.name):
             self._log.write(logged.level, logged.name, logged.event, {**logged.fields, "worker": process.pid})
 
-    # --- by kind
+    # --- handlers by message kind
 
     async def _request(self, _process: "Process", payload: bytes) -> Reply:
         request = decode_request(payload, leave)
@@ -105,7 +108,7 @@ class Answers:
         return encode_answer(answer if isinstance(answer, Answer) else await answer)
 
     async def _order(self, _process: "Process", _payload: bytes) -> Reply:
-        """Raises BarrierSealed."""
+        """Return a worker's startup settings, including the root key. Raises BarrierSealed."""
         core = self._core
         orders = Orders(
             core.parts.barrier.keys.root_key(),
@@ -117,7 +120,7 @@ class Answers:
         return Reply({}, msgpack.encode(orders))
 
     async def _tell_root_key(self, _process: "Process", _payload: bytes) -> Reply:
-        """Raises BarrierSealed, or NotActive if this process waits for it, too."""
+        """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process also awaits it."""
         return Reply({}, self._core.parts.barrier.keys.successor())
 
     async def _set(self, _process: "Process", _payload: bytes) -> Reply:
@@ -127,7 +130,7 @@ class Answers:
         return Settings([told_listener(listener.settings) for listener in self._listeners], self._log.number_of_any)
 
     async def _keep(self, _process: "Process", payload: bytes) -> Reply:
-        """Keep audit records as if they were of this process."""
+        """Store a worker's audit records in the node's spool."""
         try:
             await self._core.parts.audit.keeper.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
         except RecordLost as error:
@@ -135,7 +138,7 @@ class Answers:
         return _DONE
 
     async def _hear(self, process: "Process", payload: bytes) -> Reply:
-        """Count what was answered as if it had been here."""
+        """Add a worker's report to the node's metrics and in-flight requests."""
         report = msgpack.decode(payload, type=Report)
         process.silence, process.in_flight = 0, report.in_flight
         for mount, operation, is_login, durations in report.handled:

@@ -1,4 +1,4 @@
-"""Memory that all processes of a node share, for values that are read at every request."""
+"""Memory shared by all processes of a node, for values that every request reads."""
 
 import mmap
 import os
@@ -14,17 +14,17 @@ _TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
 
 
 class Board:
-    """One number that the core process writes and its workers read, and the rate limits' buckets, which all write."""
+    """Shared memory: `standing`, written by the core process, and the rate limit buckets, written by all."""
 
     def __init__(self, descriptor: int) -> None:
-        """Map what is behind a descriptor, which stays the caller's."""
+        """Map the memory of a file descriptor. The caller still owns the descriptor."""
         self.descriptor = descriptor
         self._memory = memoryview(mmap.mmap(descriptor, _TABLE.stop))
-        self._numbers = self._memory[: _KEY.start].cast("q")  # each is read and written whole: eight bytes, aligned
+        self._numbers = self._memory[: _KEY.start].cast("q")  # aligned 8-byte values: access is atomic
 
     @classmethod
     def make(cls) -> Self:
-        """A new one, which is gone when no process has it any more."""
+        """Create the shared memory. It is freed when the last process releases it."""
         descriptor = create_memory_file()
         os.truncate(descriptor, _TABLE.stop)
         made = cls(descriptor)
@@ -34,7 +34,7 @@ class Board:
 
     @property
     def standing(self) -> int:
-        """The store's era while nobody but this node can acknowledge anything, else -1: see `MirrorLog`."""
+        """Return the store's era while only this node can acknowledge writes, otherwise -1. See `MirrorLog`."""
         return self._numbers[_STANDING_AT]
 
     @standing.setter
@@ -43,5 +43,5 @@ class Board:
 
     @property
     def buckets(self) -> Buckets:
-        """The counters of rate limits, for the whole node."""
+        """Return the node-wide rate limit buckets."""
         return Buckets(self._memory[_TABLE], bytes(self._memory[_KEY]))

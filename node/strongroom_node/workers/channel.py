@@ -1,4 +1,4 @@
-"""Short messages between two processes of a node, whole and in order, some with a socket to hand over."""
+"""Short, ordered messages between two processes of a node. A message can pass a socket."""
 
 import asyncio
 import os
@@ -8,13 +8,13 @@ from typing import Final
 
 MESSAGE_BYTES_MAX: Final = 4096
 _TURN: Final = 32
-"""Messages that are taken before others have their turn."""
+"""Messages to read before yielding to the event loop."""
 
 Received = Callable[[bytes, socket.socket | None], None]
 
 
 def pair(kind: socket.SocketKind) -> tuple[socket.socket, socket.socket]:
-    """Two connected sockets that do not block, and are not inherited unless that is asked for."""
+    """Create a pair of connected, non-blocking sockets that child processes do not inherit by default."""
     ends = socket.socketpair(socket.AF_UNIX, kind)
     for end in ends:
         end.setblocking(False)
@@ -22,7 +22,7 @@ def pair(kind: socket.SocketKind) -> tuple[socket.socket, socket.socket]:
 
 
 class Channel:
-    """One end of a pair of SOCK_SEQPACKET. `ended` is called once, when the other process is gone or has closed."""
+    """One side of a SOCK_SEQPACKET pair. `ended` is called once, when the other process exits or closes its side."""
 
     def __init__(self, own: socket.socket, received: Received, ended: Callable[[], None]) -> None:
         self._socket = own
@@ -32,25 +32,25 @@ class Channel:
         self._loop.add_reader(own.fileno(), self._read)
 
     def send(self, message: bytes, handed: socket.socket | None = None) -> bool:
-        """Send; whether the other process has room for it. What is handed over stays open here."""
+        """Send a message, and return whether it was queued. A socket passed as `handed` stays open in this process."""
         try:
             if handed is None:
                 self._socket.send(message)
             else:
                 socket.send_fds(self._socket, [message], [handed.fileno()])
-        except OSError:  # it is gone, which `ended` tells, or it stands still
+        except OSError:  # the peer has exited, which `ended` reports, or is not reading
             return False
         return True
 
     def close(self) -> None:
-        """End it, without `ended`. Idempotent."""
+        """Close the channel without calling `ended`. Idempotent."""
         if self._socket.fileno() >= 0:
             self._loop.remove_reader(self._socket.fileno())
             self._socket.close()
 
     def _read(self) -> None:
         for _ in range(_TURN):
-            if self._socket.fileno() < 0:  # whoever took the last message has closed it
+            if self._socket.fileno() < 0:  # the handler of the last message closed the channel
                 return
             try:
                 message, handed, _, _ = socket.recv_fds(self._socket, MESSAGE_BYTES_MAX, 1, socket.MSG_CMSG_CLOEXEC)

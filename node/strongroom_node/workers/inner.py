@@ -1,4 +1,4 @@
-"""The inside of a worker: the parts of a standby whose active node is the core process beside it."""
+"""A worker's request pipeline. It acts as a standby whose active node is the core process."""
 
 import socket
 from collections.abc import Callable, Coroutine, Mapping
@@ -47,25 +47,25 @@ from strongroom_node.workers.records import SentRecords
 from strongroom_storage.errors import NotActive
 
 PASSED_THROUGH: Final = SNAPSHOTS | {"/v1/sys/monitor", "/v1/sys/watch"}
-"""Paths whose answers fit no message: they are of any size, or have no end."""
+"""Paths whose data does not fit in a message, because it is unbounded in size or streamed indefinitely."""
 
 RECORDS_SECONDS_MAX: Final = 30.0
-"""For the core process to keep audit records; a disk that takes longer has nothing acknowledged on it either."""
+"""Timeout for the core process to store audit records. A slower disk could not acknowledge writes either."""
 
 
 class InnerGateway(Gateway):
-    """Forwards to the core process, which is this same node whatever a client says of other ones."""
+    """Forwards to the core process. That is the same node, so a client's forwarding restrictions do not apply."""
 
     def __init__(self, log: Log, run: Run, parts: Parts, forward: Forward) -> None:
         super().__init__(log, run, parts.router.where, forward, str, parts.settings.cluster_id)
         self._router = parts.router
 
     def may_forward(self, request: Request) -> bool:  # noqa: ARG002  -- see above
-        """Always."""
+        """Return True: forwarding to the core process is always allowed."""
         return True
 
     def _wants_active(self, request: Request, wanted: Wanted) -> bool:
-        """As at a standby; and what surely is not answered here is not begun here: it would be counted twice."""
+        """Decide as a standby does, but forward at once what cannot complete here, so that it is not counted twice."""
         route = self._router.find(request.path)
         if route is not None and (route.type.secrets or route.type.name == "system"):
             return self._where(request) is not Where.ANY
@@ -73,30 +73,30 @@ class InnerGateway(Gateway):
 
 
 class Tally(Metrics):
-    """Keeps what was answered here for the core process, which counts for the whole node."""
+    """Collects a worker's request metrics for the core process, which reports them for the node."""
 
     def __init__(self) -> None:
-        """Nothing was answered yet."""
+        """Start with no recorded requests."""
         super().__init__()
         self._handled: dict[tuple[str, str, bool], list[float]] = {}
 
     def handled(self, request: Request, response: Response | None, seconds: float) -> None:
-        """As everywhere; but what was forwarded, the core process has counted."""
+        """Record a request, unless it was forwarded and the core process has already counted it."""
         if not request.is_forwarded:
             super().handled(request, response, seconds)
 
     def request(self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False) -> None:
-        """Keep it."""
+        """Record a request's duration for the next report."""
         self._handled.setdefault((mount_path, operation, is_login), []).append(seconds)
 
     def report(self, in_flight: dict[str, Any]) -> Report:
-        """The counts since the last report."""
+        """Return and reset the metrics collected since the last report."""
         handled, self._handled = self._handled, {}
         return Report([(*key, durations) for key, durations in handled.items()], in_flight)
 
 
 class Inner(NamedTuple):
-    """A worker's parts, with what its listeners need beside them. `look` sees what has been applied."""
+    """A worker's parts and the other objects that its listeners need. `look` picks up newly applied entries."""
 
     parts: Parts
     traffic: Traffic
@@ -105,7 +105,7 @@ class Inner(NamedTuple):
 
 
 def make_inner(mirror: Mirror, config: CoreConfig, sender: InsideSender, tally: Tally, buckets: Buckets) -> Inner:
-    """Parts that read in `mirror`, over a gateway that has `sender` pass on what they cannot answer."""
+    """Build a worker's pipeline. It reads from `mirror`, and forwards what it cannot handle through `sender`."""
 
     async def keep(records: bytes) -> None:
         answer = await sender.forward("", "", RECORDS, records, RECORDS_SECONDS_MAX)
@@ -133,16 +133,19 @@ async def _refuse() -> None:
 
 
 def _elsewhere(kind: EngineType) -> EngineType:
-    """`sys/` for a worker: what a node says of itself, or has in memory, the core process answers."""
+    """Adapt `sys/` to a worker: paths that need the node's status or in-memory state go to the core process."""
     paths = (path if path.where is Where.ANY else replace(path, where=Where.ACTIVE) for path in kind.paths)
     return replace(kind, paths=tuple(paths))
 
 
 class InnerResponder(Responder):
-    """Answers in a worker. What a node says of itself, the core process says."""
+    """A worker's responder. The core process handles requests for the node's own status."""
 
     def __init__(self, inner: Inner, settings: ListenerSettings, number: int, give_back: Deal) -> None:
-        """`number` is its place among the node's listeners; `give_back` has the core process serve a connection."""
+        """Initialize the responder for the node's listener with index `number`.
+
+        `give_back` hands a connection to the core process.
+        """
         super().__init__(inner.traffic.handle, inner.parts, settings)
         self._gateway = inner.gateway
         self._look = inner.look
@@ -152,13 +155,13 @@ class InnerResponder(Responder):
     def begin(
         self, head: Head, body: bytes, connection: Connection, upload: Incoming | None = None
     ) -> Answer | Coroutine[Any, Any, Answer]:
-        """As every listener; but what fits no message is the core process's from its first byte."""
+        """Start handling a request. Relay the connection to the core process for a path in `PASSED_THROUGH`."""
         if head.target.partition("?")[0] in PASSED_THROUGH:
-            if not head.knows_chunks:  # one that breaks off would look whole
+            if not head.knows_chunks:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path takes HTTP/1.1")
             start = message_bytes(head, body if upload is None else None)
             return self._pass_through(connection, start + connection.release())
-        if "Origin" in head.headers:  # whose pages may call, is decided before anything asks for fresh state
+        if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
             self._look()
         return super().begin(head, body, connection, upload)
 
@@ -171,7 +174,7 @@ class InnerResponder(Responder):
         else:
             ours.close()
             connection.transport.abort()
-        return Answer(200)  # to nobody: the connection is not ours any more
+        return Answer(200)  # never sent: the connection was handed over
 
     def describe(
         self,
@@ -179,16 +182,16 @@ class InnerResponder(Responder):
         body: bytes,
         path: str,
         query: str,
-        remote: tuple[str, int] = ("", 0),  # noqa: ARG002  -- matters while the node is sealed only
+        remote: tuple[str, int] = ("", 0),  # noqa: ARG002  -- relevant only while the node is sealed
         *,
         is_here: bool = True,  # noqa: ARG002  -- as above
     ) -> Coroutine[Any, Any, Answer]:
-        """Have the core process answer."""
+        """Forward a request for a node-local endpoint to the core process."""
         headers = {name: head.headers[name] for name in ("Accept", "Content-Type") if name in head.headers}
         return self._described(msgpack.encode((self._number, head.method, headers, path, query, body)))
 
     async def _described(self, asked: bytes) -> Answer:
         try:
             return await self._gateway.send(TELL, asked)
-        except Exception as error:  # noqa: BLE001 -- the edge: whatever happened inside becomes an answer
+        except Exception as error:  # noqa: BLE001 -- the HTTP edge: every error becomes a response
             return answer_to(error)

@@ -1,4 +1,4 @@
-"""The messages between the core process and its workers: a letter and a few fields each."""
+"""Messages between the core process and its workers: forwarded requests, and one-letter channel messages."""
 
 from dataclasses import replace
 from ipaddress import ip_network
@@ -13,54 +13,54 @@ from strongroom_node.http.acceptor import Peer
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
 
 ORDERS: Final = {KIND: "orders"}
-"""The first request of a worker, which asks for its `Orders`."""
+"""A worker's first request; the response is its `Orders`."""
 
 SETTINGS: Final = {KIND: "settings"}
-"""After `NEWS`: an empty question for the `Settings` of now."""
+"""An empty request for the current `Settings`, sent after `NEWS`."""
 
 ROOT_KEY: Final = {KIND: "root-key"}
-"""An empty question for the root key, when another one has followed; sealed as for another node."""
+"""An empty request for the next root key after a rotation. The key is encrypted as it is for another node."""
 
 REPORT: Final = {KIND: "report"}
-"""A `Report`; the answer is empty."""
+"""A `Report`; the response is empty."""
 
 REPORT_SECONDS: Final = 1.0
-"""How often a worker reports."""
+"""Interval between a worker's reports."""
 
 RECORDS: Final = {KIND: "records"}
-"""Audit records, each with its device's id; answered when they are kept, with `LOST` in the header if they are not."""
+"""Audit records with their device IDs. The response follows once they are stored, or has a `LOST` header."""
 
 LOST: Final = "lost"
 
 TELL: Final = {KIND: "tell"}
-"""What a node says of itself, and ceremonies: the number of a listener, verb, headers, path, query and body."""
+"""A request for node status or a key ceremony: listener index, method, headers, path, query and body."""
 
 REDIRECT: Final = "redirect"
-"""Name of the header field of an answer with the address that a client is to be sent to."""
+"""The response header that holds the address to redirect the client to."""
 
 READY: Final = b"r"
-"""From a worker: it takes connections. From then on the core process deals it some."""
+"""From a worker: it accepts connections, so the core process starts assigning them."""
 
 QUESTION: Final = b"q"
-"""From a worker: is the state fresh? One at a time; the answer is `ERA`."""
+"""From a worker: a read index request. Only one is in flight at a time; the response is `ERA`."""
 
 ERA: Final = Struct(">cq")
-"""To a worker: `a`, and the store's era, -1 if nobody can know what is acknowledged."""
+"""To a worker: `a` and the store's era, or -1 if the read index could not be confirmed."""
 
 CONNECTION: Final = Struct(">cBH")
-"""Either way: `c`, the listener's number, and the client's port and address; the socket comes along."""
+"""In both directions: `c`, the listener index, and the client's port and address. The socket is attached."""
 
 NEWS: Final = b"n"
-"""To a worker: there are other `Settings`."""
+"""To a worker: the `Settings` have changed."""
 
 LOGGED: Final = b"g"
-"""From a worker: a message for the log follows, as `Logged` in msgpack."""
+"""From a worker: a log message follows, as `Logged` in msgpack."""
 
 LEAVE: Final = Struct(">cdd")
-"""To a worker: `l`, and how long requests under way and idle connections may take; then it is to end."""
+"""To a worker: `l` and the drain timeouts for in-flight requests and idle connections. The worker then exits."""
 
 SEAL: Final = b"s"
-"""To a worker: forget the keys, finish, and go. It answers the same once it has none."""
+"""To a worker: discard the keys, drain and exit. The worker echoes the message once the keys are gone."""
 
 
 class Settings(msgspec.Struct, frozen=True):
@@ -71,7 +71,7 @@ class Settings(msgspec.Struct, frozen=True):
 
 
 class Orders(msgspec.Struct, frozen=True):
-    """The first settings of a worker. `store` is the folder of the live store."""
+    """A worker's startup settings. `store` is the directory of the live store."""
 
     root_key: bytes
     store: str
@@ -80,12 +80,12 @@ class Orders(msgspec.Struct, frozen=True):
     locks_memory: bool
 
     def __repr__(self) -> str:
-        """Without the key."""
+        """Omit the root key."""
         return f"<orders for {self.store}>"
 
 
 class Logged(msgspec.Struct, array_like=True):
-    """A message for the log."""
+    """A log message."""
 
     level: str
     name: str
@@ -94,9 +94,9 @@ class Logged(msgspec.Struct, array_like=True):
 
 
 class Report(msgspec.Struct, array_like=True):
-    """What a worker has answered since its last report, and what it is answering now (as `Traffic.in_flight` has it).
+    """A worker's requests since its last report, and those in flight (in the format of `Traffic.in_flight`).
 
-    `handled` are seconds by mount, operation and whether it was a login.
+    `handled` holds durations in seconds, grouped by mount, operation and whether the request was a login.
     """
 
     handled: list[tuple[str, str, bool, list[float]]]
@@ -104,12 +104,12 @@ class Report(msgspec.Struct, array_like=True):
 
 
 def told_core(config: CoreConfig) -> CoreConfig:
-    """The part of a node's configuration that answering requests takes: no secrets, nothing about joining."""
+    """Return the part of the configuration that a worker needs, without secrets or join settings."""
     return replace(config, sanitized={}, dev_root_token="", retry_join=(), folder=None)
 
 
 def told_listener(settings: ListenerSettings) -> dict[str, Any]:
-    """A listener's settings as plain values. Who a connection is from, the core process has found out."""
+    """Serialize a listener's settings. The PROXY protocol is omitted, because the core process handles it."""
     told: dict[str, Any] = msgspec.to_builtins(replace(settings, proxy_protocol=None), enc_hook=str)
     return told
 
@@ -118,7 +118,7 @@ _TYPES: Final = get_type_hints(ListenerSettings)
 
 
 def listener_of(told: dict[str, Any]) -> ListenerSettings:
-    """The settings that `told_listener` was given."""
+    """Restore listener settings from the result of `told_listener`."""
     forwarded = told.pop("forwarded_for")
     networks = tuple(ip_network(network) for network in forwarded.pop("authorized"))
     fields = {
@@ -130,11 +130,11 @@ def listener_of(told: dict[str, Any]) -> ListenerSettings:
 
 
 def connection(listener: int, peer: Peer) -> bytes:
-    """The message that hands a connection over."""
+    """Encode the message that hands over a connection."""
     return CONNECTION.pack(b"c", listener, peer[1]) + peer[0].encode()
 
 
 def read_connection(message: bytes) -> tuple[int, Peer]:
-    """Its listener's number and who is at the other end."""
+    """Decode a connection message into the listener index and the client's address."""
     _, listener, port = CONNECTION.unpack_from(message)
     return listener, (message[CONNECTION.size :].decode(), port)

@@ -1,4 +1,4 @@
-"""The workers of a node, from the moment it is unsealed until it is sealed, and who of them gets which connection."""
+"""Supervise a node's workers while it is unsealed, and distribute connections among them."""
 
 import asyncio
 import socket
@@ -17,29 +17,28 @@ if TYPE_CHECKING:
     from strongroom_node.core.core import Core
 
 BEGIN_SECONDS: Final = 0.25
-"""After the node is unsealed: whoever waited for that is answered first, and a node that is initialised is sealed again
-at once."""
+"""Delay after unsealing. Waiting requests are served first, and a node that was just initialized seals again."""
 
 PAUSE_SECONDS: Final = 1.0
-"""Before a worker that has ended is replaced."""
+"""Delay before replacing a worker that has exited."""
 
 PAUSE_SECONDS_MAX: Final = 60.0
-"""Before one is replaced that never served, like some before it: a start costs half a second of a core."""
+"""Maximum backoff for workers that keep exiting before they serve. Each start costs half a second of CPU time."""
 
 SILENT_REPORTS_MAX: Final = 30
-"""A worker that reports nothing for so long stands still, and its clients with it."""
+"""A worker that misses this many reports is considered hung, and is killed because its clients are blocked."""
 
 _log = structlog.get_logger("server.workers")
 
 
 class Pool:
-    """`run` while the node is unsealed; `deal` is asked about each new connection."""
+    """The worker pool. `run` is active while the node is unsealed, and `deal` assigns each new connection."""
 
     own_turns = 1
-    """How many connections the core process serves itself in each round. Tests have it serve none."""
+    """Connections that the core process serves itself in each round-robin cycle. Tests set this to 0."""
 
     def __init__(self, core: "Core", backend: LMDBBackend, answers: Answers, board: Board, count: int) -> None:
-        """No process begins before `may_begin` is set."""
+        """Initialize the pool. No worker starts until `may_begin` is set."""
         self.may_begin = asyncio.Event()
         self._core = core
         self._backend = backend
@@ -52,7 +51,7 @@ class Pool:
         core.cluster.when_changed(self._note_standing)
 
     async def run(self) -> None:
-        """Keep as many workers as there are to be. When this is cancelled, none has keys any more when it ends."""
+        """Keep the configured number of workers running. On cancellation, seal them all before returning."""
         await self.may_begin.wait()
         await asyncio.sleep(BEGIN_SECONDS)
         self._note_standing()
@@ -64,7 +63,7 @@ class Pool:
             await asyncio.gather(*(process.seal() for process in processes))
 
     async def drain(self, seconds: float, idle_seconds: float) -> None:
-        """Have all workers finish what they do, and end; as `Listener.drain`."""
+        """Tell all workers to finish their requests and exit; see `Listener.drain`."""
         self.may_begin.clear()
         for process in self._processes:
             process.leave(seconds, idle_seconds)
@@ -72,20 +71,23 @@ class Pool:
             await asyncio.wait(self._tasks, timeout=seconds + idle_seconds + PAUSE_SECONDS)
 
     def renew(self) -> None:
-        """Have all workers take up other settings."""
+        """Tell all workers to reload their settings."""
         for process in self._processes:
             process.renew()
 
     def in_flight(self) -> dict[str, Any]:
-        """What the workers were answering when they last reported."""
+        """Return the workers' in-flight requests as of their last reports."""
         return {key: value for process in self._processes for key, value in process.in_flight.items()}
 
     def pids(self) -> list[int]:
-        """Numbers of the processes."""
+        """Return the workers' process IDs."""
         return [process.pid for process in self._processes]
 
     def deal(self, listener: int, client: socket.socket, peer: Peer) -> bool:
-        """Hand a connection to the next worker; False if it is the core process's turn, or none has room."""
+        """Hand a connection to the next worker. Return False if the core process must serve it.
+
+        That is the case on the core process's own turn, or if the selected worker's channel is full.
+        """
         ready = [process for process in self._processes if process.is_ready]
         self._dealt += 1
         turn = self._dealt % (len(ready) + self.own_turns) if ready else 0
@@ -95,7 +97,7 @@ class Pool:
         return True
 
     async def _keep(self) -> None:
-        """One worker after another."""
+        """Run one worker, and replace it with backoff whenever it exits."""
         pause = PAUSE_SECONDS
         while self.may_begin.is_set():
             try:
@@ -109,7 +111,7 @@ class Pool:
                 await asyncio.sleep(pause)
 
     async def _look_after(self, process: Process) -> None:
-        """Until it has ended."""
+        """Monitor a worker until it exits, and kill it if it stops reporting."""
         self._processes.append(process)
         attending = asyncio.get_running_loop().create_task(self._attend(process))
         self._tasks.add(attending)
@@ -125,12 +127,12 @@ class Pool:
             _log.warning("worker ended, another one follows", pid=process.pid)
 
     async def _attend(self, process: Process) -> None:
-        """Until it has ended, whoever waits for that."""
+        """Serve a worker until it exits, then release its LMDB reader slots. This task outlives a canceled monitor."""
         await process.run()
         self._backend.forget_dead_readers()
 
     def _note_standing(self) -> None:
-        """A node alone needs no proof: whatever was acknowledged is in its store."""
+        """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""
         core = self._core
         is_certain = core.cluster.is_alone and not core.parts.barrier.is_sealed
         self._board.standing = core.store.log.era if is_certain else -1

@@ -1,4 +1,4 @@
-"""One worker, as the core process sees it: start, connections, end."""
+"""The core process's handle for one worker: startup, connection handover and shutdown."""
 
 import asyncio
 import socket
@@ -21,10 +21,10 @@ from strongroom_node.workers.channel import Channel, pair
 from strongroom_node.workers.messages import ERA, LEAVE, NEWS, QUESTION, READY, SEAL
 
 SEAL_SECONDS_MAX: Final = 1.0
-"""For a worker to forget its keys. One that takes longer is killed."""
+"""Timeout for a worker to discard its keys. A slower worker is killed."""
 
 LEAVE_SECONDS_MAX: Final = 15.0
-"""For a worker without keys to pass on the answers that its clients still wait for, and to end."""
+"""Timeout for a sealed worker to send its pending responses and exit."""
 
 _log = structlog.get_logger("server.workers")
 
@@ -32,11 +32,11 @@ _log = structlog.get_logger("server.workers")
 class Process:
     """A running worker.
 
-    `silence` is how often it was looked after since its last report, `in_flight` what it was answering then.
+    `silence` counts the monitor's checks since the last report, and `in_flight` holds that report's requests.
     """
 
     def __init__(self, board: int, answers: Answers, log: OrderedLog) -> None:
-        """Start it; `board` is a descriptor for it to inherit. Raises OSError."""
+        """Start the worker, which inherits the file descriptor `board`. Raises OSError."""
         self.is_ready = self.has_served = False
         self.silence = 0
         self.in_flight: dict[str, Any] = {}
@@ -65,11 +65,11 @@ class Process:
 
     @property
     def pid(self) -> int:
-        """Its number."""
+        """Return the worker's process ID."""
         return self._process.pid
 
     async def run(self) -> None:
-        """Answer it until it has ended."""
+        """Serve the worker's requests until it exits."""
         loop = asyncio.get_running_loop()
         await loop.create_unix_connection(self._receiver.make_link, sock=self._requests)
         await self._ended.wait()
@@ -77,21 +77,24 @@ class Process:
         await self._receiver.close()
 
     def take(self, message: bytes, client: socket.socket) -> bool:
-        """Hand a connection over; False if the worker has no room for it now."""
+        """Hand over a connection. Return False if the worker is not ready or its channel is full."""
         return self.is_ready and self._channel.send(message, client)
 
     def renew(self) -> None:
-        """Send the worker its changed settings."""
+        """Notify the worker that its settings have changed."""
         self._channel.send(NEWS)
 
     def leave(self, seconds: float, idle_seconds: float) -> None:
-        """Have it finish what it does and end; as `Listener.drain`."""
+        """Tell the worker to finish its requests and exit; see `Listener.drain`."""
         is_ready, self.is_ready = self.is_ready, False
         if not (is_ready and self._channel.send(LEAVE.pack(b"l", seconds, idle_seconds))):
             self.kill()
 
     async def seal(self) -> None:
-        """Have it forget its keys; when this returns it has none, or is gone. What its clients wait for follows."""
+        """Tell the worker to discard its keys, and kill it unless it confirms in time.
+
+        A worker that confirms may still send its pending responses.
+        """
         is_ready, self.is_ready = self.is_ready, False
         if is_ready and self._channel.send(SEAL):
             with suppress(TimeoutError):
@@ -102,11 +105,11 @@ class Process:
         self.kill()
 
     def kill(self) -> None:
-        """End it at once."""
+        """Kill the worker immediately."""
         self._process.kill()
 
     def _gone(self) -> None:
-        """It has ended, or will never speak again."""
+        """Clean up after the worker has exited or closed its channel."""
         self.is_ready = False
         self.kill()
         self._has_sealed.set()
@@ -126,11 +129,11 @@ class Process:
             self._answers.write(self, message)
 
     async def _prove(self) -> None:
-        """Make sure that the state is fresh, for all requests that wait there."""
+        """Confirm a read index for all requests that are waiting in the worker."""
         try:
             await self._log.read_index()
             era = self._log.era
         except ProposalRefused:
             era = -1
         if not self._channel.send(ERA.pack(b"a", era)):
-            self.kill()  # who does not read is of no use any more
+            self.kill()  # a worker that does not read its channel is unusable

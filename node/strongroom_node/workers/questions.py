@@ -1,4 +1,4 @@
-"""Asks the core process whether the state is fresh, once for all reads that wait in a worker."""
+"""Batch a worker's read index requests to the core process."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,9 +7,10 @@ from strongroom_cluster.errors import ProposalRefused
 
 
 class Questions:
-    """One question at a time: whoever comes while one is on its way shares the next. `send` sends one.
+    """Keeps one read index request in flight. Callers that arrive in the meantime share the next one.
 
-    It says whether that went. One that did not is answered at once, or all who come later would wait for ever.
+    `send` sends a request and returns whether it succeeded. An unsent request fails immediately, because otherwise all
+    later callers would wait forever.
     """
 
     def __init__(self, send: Callable[[], bool]) -> None:
@@ -19,7 +20,7 @@ class Questions:
         self._is_scheduled = False
 
     async def ask(self) -> int:
-        """The era of the state, which is fresh. Raises ProposalRefused if nobody can know."""
+        """Wait for a read index and return the store's era. Raises ProposalRefused if it cannot be confirmed."""
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[int] = loop.create_future()
         self._waiting.append(answered)
@@ -29,7 +30,7 @@ class Questions:
         return await answered
 
     def answered(self, era: int) -> None:
-        """The answer to the last question, -1 if nobody can know."""
+        """Complete the request in flight with the store's era, or fail it if `era` is -1."""
         asked, self._asked = self._asked, []
         if self._waiting:
             self._next()

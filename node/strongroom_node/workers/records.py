@@ -1,4 +1,4 @@
-"""A worker's audit records: the core process keeps them, in the one spool of the node."""
+"""Send a worker's audit records to the core process, which stores them in the node's single spool."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -11,15 +11,15 @@ from strongroom_node.audit.writer import RecordLost
 from strongroom_storage.ticket import Ticket
 
 MESSAGE_BYTES: Final = 4 << 20
-"""Of records in one message. A few requests of many texts have more than fits in any, and others wait with them."""
+"""Record bytes per message. A few large batch requests can exceed the size limit of a message, so batches are split."""
 
 Records = Sequence[tuple[str, bytes]]
 
 
 class SentRecords:
-    """The `RecordKeeper` of a worker: what is recorded while a message is on its way travels in the next one.
+    """A worker's `RecordKeeper`. Records that arrive while a message is in flight are batched into the next one.
 
-    `send` passes one on and returns when it is kept, else raises RecordLost or ClusterError.
+    `send` sends a message and returns once it is stored, or raises RecordLost or ClusterError.
     """
 
     def __init__(self, send: Callable[[bytes], Awaitable[None]]) -> None:
@@ -28,8 +28,8 @@ class SentRecords:
         self._ticket: Ticket | None = None
         self._sending: asyncio.Task[None] | None = None
 
-    def record(self, records: Records, *, is_urgent: bool = False) -> Ticket:  # noqa: ARG002  -- none is, in a worker
-        """See RecordKeeper."""
+    def record(self, records: Records, *, is_urgent: bool = False) -> Ticket:  # noqa: ARG002  -- never, in a worker
+        """Queue records for the core process; see `RecordKeeper`."""
         self._waiting.extend(records)
         if self._ticket is None:
             self._ticket = Ticket()
@@ -52,7 +52,7 @@ class SentRecords:
 
 
 def _parts(records: Records) -> Iterator[Records]:
-    """Records as they go into messages, in order; one that is larger goes alone."""
+    """Split records into messages, in order. A record larger than `MESSAGE_BYTES` gets its own message."""
     begin = size = 0
     for at, (_, record) in enumerate(records):
         if size and size + len(record) > MESSAGE_BYTES:

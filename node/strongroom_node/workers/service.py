@@ -1,4 +1,4 @@
-"""The life of a worker process: from the inherited descriptors to serving, and to its end."""
+"""The lifecycle of a worker process: startup from inherited file descriptors, serving and shutdown."""
 
 import asyncio
 import os
@@ -46,22 +46,23 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import RootKeyInvalid, StorageError
 
 ASK_SECONDS_MAX: Final = 10.0
-"""For the core process to say what is to be done."""
+"""Timeout for control requests to the core process."""
 
 LOOK_SECONDS: Final = 0.25
-"""How often the store is looked at, requests or not: what this process still sees, the core process cannot free."""
+"""Interval for refreshing the store view, even when idle: the core process cannot free pages that a worker still sees.
+"""
 
 SEALED_SECONDS: Final = 5.0
-"""For a worker without keys to pass on the answers that its clients still wait for."""
+"""Drain timeout for a sealed worker to send its pending responses."""
 
 _log = structlog.get_logger("server.workers")
 
 
 class Service:
-    """One worker, from its start to its end."""
+    """The main object of a worker process."""
 
     def __init__(self, own: socket.socket, requests: socket.socket, board: Board) -> None:
-        """`own` is its end of the channel, `requests` that of the link over which it forwards."""
+        """Initialize the worker. `own` is the channel's socket, and `requests` is the socket for forwarding."""
         self._sender = InsideSender(requests)
         self._channel = Channel(own, self._received, self._orphaned)
         self._questions = Questions(partial(self._channel.send, QUESTION))
@@ -75,17 +76,20 @@ class Service:
         self._leaves: asyncio.Future[tuple[float, float]] = asyncio.get_running_loop().create_future()
 
     async def run(self) -> None:
-        """Serve until told to leave. Whatever goes wrong before that is logged, and the end."""
+        """Serve until told to exit. Any earlier failure is logged and stops the worker."""
         self._log.install()
         self._log.watch(asyncio.get_running_loop())
         try:
             if await self._open():
                 await self._serve()
-        except Exception:  # noqa: BLE001  -- the core process tries again with another one
+        except Exception:  # noqa: BLE001  -- the core process starts a replacement
             _log.exception("worker failed")
 
     async def _open(self) -> bool:
-        """Do as ordered; False if the node is sealed again. No key stays in what this has made but the barrier."""
+        """Fetch the orders and open the store. Return False if the node has been sealed again.
+
+        Afterward, only the barrier holds keys.
+        """
         answer = await self._sender.forward("", "", ORDERS, b"", ASK_SECONDS_MAX)
         if answer.header:
             return False
@@ -126,7 +130,7 @@ class Service:
         else:
             self._background.start("unlock", partial(hardening.keep_files_unlocked, store))
 
-    # --- all the time
+    # --- background tasks
 
     async def _look(self) -> None:
         while self._mirror is not None:
@@ -137,7 +141,7 @@ class Service:
             await asyncio.sleep(min(LOOK_SECONDS, trim_seconds))
 
     async def _inherit(self, barrier: Barrier) -> None:
-        """Ask for the root key that follows. Until it is here, the core process answers what is sealed under it."""
+        """Fetch the next root key. Until it arrives, the core process serves the data encrypted under it."""
         try:
             answer = await self._sender.forward("", "", ROOT_KEY, b"", ASK_SECONDS_MAX)
             if not answer.header:
@@ -146,7 +150,7 @@ class Service:
             _log.debug("no root key", error=type(error).__name__)
 
     def _follow_keys(self, take_up: Callable[[], None]) -> None:
-        """Take up keys that were rotated or replaced. Who cannot is of no use."""
+        """Load rotated or replaced keys. A storage error seals the worker, which can no longer serve."""
         try:
             take_up()
         except RootKeyInvalid:
@@ -168,7 +172,7 @@ class Service:
             _log.debug("no report", error=type(error).__name__)
 
     async def _renew(self) -> None:
-        """Take up other settings; certificates are read again whatever has changed."""
+        """Fetch and apply the current settings. Certificates are always reloaded."""
         answer = await self._sender.forward("", "", SETTINGS, b"", ASK_SECONDS_MAX)
         settings = msgpack.decode(answer.payload, type=Settings)
         self._log.verbosity = settings.verbosity
@@ -179,7 +183,7 @@ class Service:
             except TLSInvalid as error:
                 _log.error("certificate was not reloaded", listener=listener.settings.label, reason=str(error))
 
-    # --- what the core process says
+    # --- messages from the core process
 
     def _received(self, message: bytes, client: socket.socket | None) -> None:
         if client is not None:
@@ -208,5 +212,5 @@ class Service:
         return self._channel.send(connection(listener, peer), client)
 
     def _orphaned(self) -> None:
-        """Without the core process nothing may be answered."""
+        """Exit immediately: a worker must not serve requests without the core process."""
         os._exit(1)
