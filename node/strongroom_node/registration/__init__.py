@@ -1,1 +1,1 @@
-"""`service_registration`: publishes what this node is, so that others find the active one."""
+"""`service_registration`: publish this node's state, so that clients can discover the active node."""

@@ -1,4 +1,4 @@
-"""The agent of Consul beside this node, and how it is asked."""
+"""A client for the local Consul agent."""
 
 import ssl
 from collections.abc import Mapping
@@ -14,7 +14,7 @@ ANSWER_SECONDS_MAX: Final = 5.0
 
 
 class AgentFailed(Exception):
-    """It does not answer, or refuses; the message says why, without any secret. `status` is 0 without an answer."""
+    """The agent is unreachable or rejected a request. The message has no secrets; `status` is 0 without a response."""
 
     def __init__(self, message: str, status: int = 0) -> None:
         super().__init__(message)
@@ -23,7 +23,7 @@ class AgentFailed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Agent:
-    """The address and credentials of its API. `token_file` is read for each request, so the token can be replaced."""
+    """The agent's address and credentials. `token_file` is read for each request, so the token can be rotated."""
 
     base: str
     token: str = field(default="", repr=False)
@@ -32,11 +32,11 @@ class Agent:
     unix_socket: str = ""
 
     async def put(self, path: str, body: object = None) -> bytes:
-        """The answer. Raises AgentFailed."""
+        """Send a PUT and return the response body. Raises AgentFailed."""
         return await self._ask("PUT", path, b"" if body is None else msgspec.json.encode(body), ANSWER_SECONDS_MAX)
 
     async def get(self, path: str, seconds: float = 0.0) -> bytes:
-        """The answer, for which the agent may take so long beside the usual time. Raises AgentFailed."""
+        """Send a GET and return the response body. `seconds` extends the timeout. Raises AgentFailed."""
         return await self._ask("GET", path, None, ANSWER_SECONDS_MAX + seconds)
 
     async def _ask(self, method: str, path: str, body: bytes | None, seconds: float) -> bytes:
@@ -77,7 +77,7 @@ def find_agent(settings: Mapping[str, Any], environ: Mapping[str, str]) -> Agent
 
 
 def _build_tls_context(settings: Mapping[str, Any], environ: Mapping[str, str]) -> ssl.SSLContext:
-    """Raises ValueError."""
+    """Build the TLS context from the stanza and the environment. Raises ValueError."""
     ca_file = settings.get("tls_ca_file") or environ.get("CONSUL_CACERT")
     certificate = settings.get("tls_cert_file") or environ.get("CONSUL_CLIENT_CERT")
     try:

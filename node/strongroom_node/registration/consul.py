@@ -1,4 +1,4 @@
-"""`service_registration "consul"`: a service with a tag that says who is active, and a check that fails while sealed.
+"""`service_registration "consul"`: a service tagged `active` or `standby`, with a check that fails while sealed.
 
 Source: developer.hashicorp.com/consul/api-docs/agent, service and check.
 """
@@ -11,7 +11,7 @@ from strongroom_node.registration.agent import Agent, AgentFailed, find_agent
 from strongroom_node.registration.registry import Place, PublishFailed, State
 
 CHECK_SECONDS: Final = 5.0
-"""A check that is not renewed for so long turns critical: the node is gone. Vault's default."""
+"""TTL of the check, as Vault's default. Without a renewal it turns critical, which marks the node as down."""
 
 CHECK_SECONDS_MIN: Final = 1.0
 
@@ -20,7 +20,7 @@ class ConsulRegistration:
     """Registers the service when its tags change, and renews its check."""
 
     def __init__(self, agent: Agent, service: dict[str, Any], tags: tuple[str, ...], check_seconds: float) -> None:
-        """`service` is the body of its registration, without tags and check."""
+        """Initialize the registration. `service` is the registration body, without tags and check."""
         self.renew_seconds = check_seconds / 3  # two renewals may be lost
         self._agent = agent
         self._service = service
@@ -30,7 +30,7 @@ class ConsulRegistration:
         self._registered: list[str] | None = None
 
     async def publish(self, state: State) -> None:
-        """Raises PublishFailed."""
+        """Register the service if its tags changed, and update its check. Raises PublishFailed."""
         tags = [*self._tags, "active" if state.is_active else "standby"]
         if state.is_initialized:
             tags.append("initialized")
@@ -43,11 +43,11 @@ class ConsulRegistration:
                 self._registered = tags
             await self._agent.put(f"agent/check/update/{quote(self._check)}", {"Status": status, "Output": output})
         except AgentFailed as error:
-            self._registered = None  # an agent that was restarted may have forgotten the service
+            self._registered = None  # a restarted agent may have lost the registration
             raise PublishFailed(str(error)) from error
 
     async def withdraw(self) -> None:
-        """Raises PublishFailed."""
+        """Deregister the service. Raises PublishFailed."""
         try:
             await self._agent.put(f"agent/service/deregister/{quote(self._service['ID'])}")
         except AgentFailed as error:
@@ -55,7 +55,7 @@ class ConsulRegistration:
 
 
 def make(settings: Mapping[str, Any], place: Place, environ: Mapping[str, str]) -> ConsulRegistration:
-    """The registration of a stanza. Raises ValueError."""
+    """Create the registration from its stanza. Raises ValueError."""
     name = settings.get("service") or "vault"
     service = {
         "ID": f"{name}:{place.host}:{place.port}",

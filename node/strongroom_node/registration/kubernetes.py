@@ -1,7 +1,7 @@
-"""`service_registration "kubernetes"`: labels of this node's own pod, by which services select the active one.
+"""`service_registration "kubernetes"`: labels on this node's pod, which Services use to select the active node.
 
-The pod's account needs `get` and `patch` on pods, which the chart gives. Source: RFC 7386, and the
-API's own description.
+The pod's service account needs `get` and `patch` on pods, which the Helm chart grants. Source: RFC 7386 and the
+Kubernetes API reference.
 """
 
 import re
@@ -21,7 +21,7 @@ _NOT_IN_LABEL: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 
 
 class KubernetesRegistration:
-    """Patches labels. The pod's token is read each time, as Kubernetes renews it."""
+    """Patches the pod's labels. The service account token is read for each request, because Kubernetes rotates it."""
 
     renew_seconds = RENEW_SECONDS
 
@@ -31,7 +31,7 @@ class KubernetesRegistration:
         self._folder = folder
 
     async def publish(self, state: State) -> None:
-        """Raises PublishFailed."""
+        """Set the pod's labels to the node's state. Raises PublishFailed."""
         await self._patch(
             {
                 "vault-active": state.is_active,
@@ -43,7 +43,7 @@ class KubernetesRegistration:
         )
 
     async def withdraw(self) -> None:
-        """No service shall send clients here any more. Raises PublishFailed."""
+        """Label the pod as sealed and not active, so that Services stop routing to it. Raises PublishFailed."""
         await self._patch({"vault-active": False, "vault-sealed": True})
 
     async def _patch(self, labels: Mapping[str, bool | str]) -> None:
@@ -68,7 +68,10 @@ class KubernetesRegistration:
 def make(
     settings: Mapping[str, Any], place: Place, environ: Mapping[str, str], folder: Path = POD_FOLDER
 ) -> KubernetesRegistration:
-    """The registration of a stanza; the chart gives names by variables. Raises ValueError."""
+    """Create the registration from its stanza. Environment variables, as the chart sets them, take precedence.
+
+    Raises ValueError.
+    """
     names = {}
     for name, variable in (("namespace", "VAULT_K8S_NAMESPACE"), ("pod_name", "VAULT_K8S_POD_NAME")):
         names[name] = environ.get(variable, "") or str(settings.get(name) or "")

@@ -1,7 +1,7 @@
-"""`ha_storage "consul"`: a lock that says which node may try to lead. Who leads, the log's terms decide alone.
+"""`ha_storage "consul"`: a lock that selects which node may try to lead. The log's terms alone determine the leader.
 
-Source: developer.hashicorp.com/consul/api-docs/session, and "Blocking queries". A session that is not renewed ends
-after its TTL, or up to twice that; only then another node gets its lock.
+Source: developer.hashicorp.com/consul/api-docs/session, and "Blocking queries". A session that is not renewed expires
+after its TTL, or up to twice that. Only then can another node acquire its lock.
 """
 
 import asyncio
@@ -16,22 +16,22 @@ import structlog
 from strongroom_node.registration.agent import Agent, AgentFailed
 
 SESSION_SECONDS: Final = 15.0
-"""Vault's default; Consul takes no shorter session than the next number."""
+"""The session TTL, as Vault's default. Consul's minimum is `SESSION_SECONDS_MIN`."""
 
 SESSION_SECONDS_MIN: Final = 10.0
 LOOK_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 1.0
 LEAD_SECONDS_MAX: Final = 10.0
-"""A holder that does not lead by then cannot: it has no way to the log, perhaps. Another one shall try."""
+"""A holder that is not the leader by then releases the lock; it may be unable to reach the log."""
 
 STOP_SECONDS_MAX: Final = 2.0
-"""An agent that is away holds up no stop; then the session ends by itself."""
+"""An unreachable agent must not delay shutdown. The session then expires on its own."""
 
 STAND_BACK_SECONDS: Final = 3.0
-"""For another node to take the lock that was given up."""
+"""Delay after releasing the lock, so that another node can acquire it."""
 
 LOCK_FLAGS: Final = 0x2DDCCBC058A50C18
-"""`LockFlagValue` of Consul's Go client. Vault never takes a key that has other flags, and each write sets them."""
+"""`LockFlagValue` of Consul's Go client. Vault never acquires a key with other flags, and each write sets them."""
 
 T = TypeVar("T")
 
@@ -48,12 +48,12 @@ class _Key(msgspec.Struct, rename={"index": "ModifyIndex", "session": "Session"}
 
 
 def gives_up(held_seconds: float, *, has_led: bool, is_leading: bool) -> bool:
-    """Whether a holder lets another node try: it leads no more, or never could. Pure."""
+    """Return whether the holder should release the lock, because it lost leadership or did not gain it in time."""
     return not is_leading and (has_led or held_seconds > LEAD_SECONDS_MAX)
 
 
 def _read(answer: bytes, kind: type[T]) -> T:
-    """What the agent answered. Raises AgentFailed for what is none of Consul's, such as the page of a proxy."""
+    """Decode a response. Raises AgentFailed if it is not from Consul, such as a proxy's error page."""
     try:
         return msgspec.json.decode(answer, type=kind)
     except msgspec.DecodeError as error:
@@ -61,12 +61,12 @@ def _read(answer: bytes, kind: type[T]) -> T:
 
 
 class ConsulLock:
-    """Held by one node at a time, between `start` and `stop`."""
+    """A Consul lock that one node holds at a time. The node competes for it between `start` and `stop`."""
 
     def __init__(
         self, agent: Agent, key: str, holder: str, is_leading: Callable[[], bool], seconds: float = SESSION_SECONDS
     ) -> None:
-        """`holder` is written into the key, for whoever looks at it; a session lasts `seconds`."""
+        """Initialize the lock. `holder` is stored in the key for operators to see; `seconds` is the session TTL."""
         self.is_held = False
         self._agent = agent
         self._key = f"kv/{quote(key)}"
@@ -77,12 +77,12 @@ class ConsulLock:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Try to get it, again and again. Idempotent."""
+        """Start competing for the lock in the background. Idempotent."""
         if self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._run(), name="consul lock")
 
     async def stop(self) -> None:
-        """Give it up, so that another node need not wait for the end of the session. Idempotent."""
+        """Release the lock, so that another node need not wait for the session to expire. Idempotent."""
         task, self._task = self._task, None
         if task is not None:
             task.cancel()
@@ -99,7 +99,7 @@ class ConsulLock:
                     self.is_held = False
                     if (
                         error.status
-                    ):  # refused, mostly since the session has ended; one that is there still would hold the lock
+                    ):  # rejected, usually because the session expired; a surviving session would keep the lock
                         await self._end()
                     if not is_failing:
                         _log.warning("lock in consul not to be had", reason=str(error))
@@ -109,7 +109,7 @@ class ConsulLock:
             await self._end()
 
     async def _turn(self) -> None:
-        """Get the lock, or wait for a change of it; then keep it as long as it is of use. Raises AgentFailed."""
+        """Acquire the lock and hold it while it is useful, or else wait for it to change. Raises AgentFailed."""
         if not self._session:
             wanted = {"Name": "strongroom", "TTL": f"{self._seconds:g}s", "LockDelay": "1ms", "Behavior": "release"}
             self._session = _read(await self._agent.put("session/create", wanted), _Session).id
@@ -122,13 +122,13 @@ class ConsulLock:
             await self._wait()
 
     async def _wait(self) -> None:
-        """Until somebody gives the lock up, or it is time to renew the own session."""
+        """Wait until the lock changes or this node's session is due for renewal, then renew the session."""
         found = next(iter(_read(await self._agent.get(self._key), list[_Key])), _Key())
         if found.session:
             seconds = self._seconds / 3
             await self._agent.get(f"{self._key}?index={found.index}&wait={seconds:g}s", seconds)
         else:
-            await asyncio.sleep(LOOK_SECONDS)  # the delay after a session that ended
+            await asyncio.sleep(LOOK_SECONDS)  # the lock delay after an expired session
         await self._renew()
 
     async def _hold(self) -> None:
@@ -148,7 +148,7 @@ class ConsulLock:
         await asyncio.sleep(STAND_BACK_SECONDS)
 
     async def _renew(self) -> None:
-        """Raises AgentFailed, also if the session has ended."""
+        """Renew the session. Raises AgentFailed, also if the session has expired."""
         await self._agent.put(f"session/renew/{self._session}")
 
     async def _end(self) -> None:

@@ -1,4 +1,4 @@
-"""The task that publishes a node's state, also while it is sealed. Its failures touch no request."""
+"""The task that publishes a node's state, even while it is sealed. Its failures do not affect requests."""
 
 import asyncio
 import time
@@ -11,20 +11,20 @@ import structlog
 from strongroom_node.registration.registry import PublishFailed, Registration, State
 
 LOOK_SECONDS: Final = 0.25
-"""How soon a change is noticed: a new active node should be found as soon as it can answer."""
+"""Poll interval for state changes. A new active node should be discoverable as soon as it can serve."""
 
 RETRY_SECONDS: Final = 2.0
 WITHDRAW_SECONDS: Final = 3.0
-"""A server that ends does not wait longer for others."""
+"""Timeout for deregistration, so that it cannot block shutdown."""
 
 _log = structlog.get_logger("server")
 
 
 class Publishing:
-    """Publishes in one place whenever the state changes, and again from time to time."""
+    """Publishes the state to one registration on every change, and periodically."""
 
     def __init__(self, kind: str, registration: Registration, read: Callable[[], State]) -> None:
-        """`read` gives the present state."""
+        """Initialize the publisher. `read` returns the node's current state."""
         self._kind = kind
         self._registration = registration
         self._read = read
@@ -32,7 +32,7 @@ class Publishing:
         self._is_failing = False
 
     async def run(self) -> None:
-        """Until cancelled; then this node is withdrawn."""
+        """Publish the state until the task is canceled, then deregister the node."""
         due = 0.0
         try:
             while True:
@@ -48,7 +48,7 @@ class Publishing:
                     await self._registration.withdraw()
 
     async def _publish(self, state: State) -> bool:
-        """Whether it was taken. Only the first of several failures is logged."""
+        """Publish the state and return whether that succeeded. Only the first of consecutive failures is logged."""
         try:
             await self._registration.publish(state)
         except PublishFailed as error:

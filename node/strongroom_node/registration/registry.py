@@ -1,4 +1,4 @@
-"""The only list of registrations, and what each of them is."""
+"""The registry of service registration types, and their interface."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ BUILTIN: Final = {
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What a node is at one moment."""
+    """A node's current state."""
 
     is_active: bool = False
     is_sealed: bool = True
@@ -22,7 +22,7 @@ class State:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where clients reach this node, and its version."""
+    """The address at which clients reach this node, and its version."""
 
     host: str
     port: int
@@ -30,25 +30,25 @@ class Place:
 
 
 class PublishFailed(Exception):
-    """The other side did not take it; the message says why, without any secret."""
+    """Publishing the state failed. The message gives the reason and contains no secrets."""
 
 
 class Registration(Protocol):
-    """One place where a node's state is published."""
+    """A service discovery system to which a node publishes its state."""
 
     renew_seconds: float
-    """How often the same state is published again."""
+    """Interval for republishing an unchanged state."""
 
     async def publish(self, state: State) -> None:
-        """Publish it. Raises PublishFailed."""
+        """Publish the node's state. Raises PublishFailed."""
         ...
 
     async def withdraw(self) -> None:
-        """Say that this node ends. Raises PublishFailed."""
+        """Deregister the node at shutdown. Raises PublishFailed."""
         ...
 
 
 def make_registration(kind: str, settings: Mapping[str, Any], place: Place, environ: Mapping[str, str]) -> Registration:
-    """The registration of a stanza. Raises ValueError for settings that cannot work."""
+    """Create a registration from its stanza. Raises ValueError for invalid settings."""
     made: Registration = import_module(BUILTIN[kind]).make(settings, place, environ)
     return made
