@@ -1,1 +1,1 @@
-"""Storages of a configuration, as a node opens them."""
+"""The storage types that a node can open from its configuration."""

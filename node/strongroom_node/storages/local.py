@@ -1,4 +1,4 @@
-"""`storage "file"` and `"inmem"`: one node alone, over a folder or in memory."""
+"""`storage "file"` and `"inmem"`: a single node, with its data in a directory or in memory."""
 
 from strongroom_cluster.store import open_store
 from strongroom_node.core.cluster_side import Alone

@@ -1,4 +1,4 @@
-"""`storage "postgresql"`: one database for several nodes, each with a copy of its own."""
+"""`storage "postgresql"`: several nodes share one database, and each keeps a local copy."""
 
 import os
 import stat
@@ -57,7 +57,7 @@ def _open(given: Surroundings) -> Opened:
 
 
 def _lock(config: ServerConfig, is_active: Callable[[], bool]) -> ConsulLock | None:
-    """The lock of `ha_storage "consul"`. Raises ConfigInvalid."""
+    """Create the lock for `ha_storage "consul"`, or return None if it is not configured. Raises ConfigInvalid."""
     stanza = config.ha_storage
     if stanza is None or stanza.type != "consul":
         return None
@@ -71,7 +71,10 @@ def _lock(config: ServerConfig, is_active: Callable[[], bool]) -> ConsulLock | N
 
 
 def require_own(folder: Path) -> None:
-    """Make a folder where anybody may make one. Raises ConfigInvalid if somebody else did, or could write to it."""
+    """Create a private directory in a world-writable location.
+
+    Raises ConfigInvalid if the path is not a directory, belongs to another user, or is writable by others.
+    """
     folder.mkdir(mode=0o700, exist_ok=True)
     found = folder.lstat()
     if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid() or found.st_mode & 0o022:
@@ -79,7 +82,7 @@ def require_own(folder: Path) -> None:
 
 
 def _settings(config: ServerConfig, kept_id: str) -> PostgresqlSettings:
-    """Raises ConfigInvalid or ClusterError."""
+    """Build the storage settings from the configuration. Raises ConfigInvalid or ClusterError."""
     storage = config.storage
     given = {} if storage is None else storage.settings
     first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
@@ -99,7 +102,7 @@ def _settings(config: ServerConfig, kept_id: str) -> PostgresqlSettings:
 
 
 def _advertised(config: ServerConfig, port: int) -> str:
-    """What other nodes dial: `cluster_addr`, else the host of `api_addr`, else this machine's name."""
+    """Return the address that peers dial: `cluster_addr`, else the host of `api_addr`, else the hostname."""
     if config.cluster_addr:
         address = dialled(config.cluster_addr)
     else:

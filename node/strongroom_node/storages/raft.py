@@ -1,4 +1,4 @@
-"""`storage "raft"`: a copy of everything on each of several nodes."""
+"""`storage "raft"`: every node stores a full replica."""
 
 from functools import partial
 

@@ -1,4 +1,4 @@
-"""The only list of storages, and how one is opened by its stanza."""
+"""The registry of storage types, and the interface for opening one."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -23,20 +23,20 @@ BUILTIN: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What a storage is opened with."""
+    """The arguments for opening a storage."""
 
     config: "ServerConfig"
     folder: Path | None
-    """Where the node keeps its files; None if it keeps none."""
+    """The node's data directory; None if it stores no files."""
     on_failure: Callable[[BaseException], None]
-    """Called once, on the event loop, if nothing can be written any more."""
+    """Called once, on the event loop, when the storage can no longer be written."""
     answer: "Handler"
-    """Answers what other nodes forward."""
+    """Handles requests that other nodes forward."""
 
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """An open storage, and how a core gets its side of the cluster behind it."""
+    """An open storage, and the factory for the core's `ClusterSide`."""
 
     store: "NodeStore"
     make_side: Callable[["Core"], "ClusterSide"]
@@ -44,14 +44,14 @@ class Opened:
 
 @dataclass(frozen=True, slots=True)
 class StorageType:
-    """How a storage is declared: `STORAGE` in its module."""
+    """A storage's declaration: `STORAGE` in its module."""
 
     summary: str
     open: Callable[[Surroundings], Opened]
-    """Raises StorageError, or ConfigInvalid for settings that cannot work."""
+    """Opens the storage. Raises StorageError, or ConfigInvalid for invalid settings."""
 
 
 def find_storage(kind: str) -> StorageType:
-    """The declaration of a storage by its stanza's name, which the configuration has checked."""
+    """Return the declaration of a storage type. The configuration parser has already validated the name."""
     declared: StorageType = import_module(BUILTIN[kind]).STORAGE
     return declared

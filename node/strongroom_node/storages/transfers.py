@@ -1,4 +1,4 @@
-"""How all that a storage has is held while no node runs, and how an empty one is filled."""
+"""Offline storage migration: read the full state of a stopped storage, and fill an empty one."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -21,12 +21,12 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.membership import raft_settings
 
 ALONE_SECONDS_MAX: Final = 10.0
-"""For a node without others to apply what its log holds."""
+"""Timeout for a single-node cluster to apply the rest of its log."""
 
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """Both ways of one kind of storage. They raise StorageError or ConfigInvalid, and then nothing has changed."""
+    """Export and import for one storage type. Both raise StorageError or ConfigInvalid without changing anything."""
 
     state: Callable[[ServerConfig], AbstractAsyncContextManager[State]]
     fill: Callable[[ServerConfig, State], Awaitable[None]]
@@ -73,7 +73,7 @@ async def _raft_state(config: ServerConfig) -> AsyncIterator[State]:
 
 
 async def _apply_rest(store: RaftStore) -> None:
-    """Apply what the log has beyond the state, if this node can know that it was committed. Raises TransferRefused."""
+    """Apply the remaining log entries. Raises TransferRefused if this node cannot tell whether they were committed."""
     if set(store.log.members.voters) != {store.settings.node_id}:
         raise TransferRefused(
             f"this node has entries up to {store.log.last_index} and cannot know which of them after"
@@ -88,7 +88,7 @@ async def _apply_rest(store: RaftStore) -> None:
 
 
 async def _fill_raft(config: ServerConfig, state: State) -> None:
-    """Make a cluster of one; other nodes join it with empty folders."""
+    """Create a single-node cluster from the state. Other nodes join it with empty data directories."""
     settings = _raft_settings(config)
     members = Members({settings.node_id: settings.address}, format=NEWEST)
     fill_folder(_folder(config), state, [(MEMBERS_KEY, encode_members(members))])
