@@ -1,1 +1,1 @@
-"""Bytes at rest: backends, the barrier, and the mathematics of seals."""
+"""Data at rest: storage backends, the barrier, and the cryptography of seals."""

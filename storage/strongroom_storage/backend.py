@@ -3,17 +3,17 @@
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-# The smallest key that is not smaller than the one given, or None. Valid until the next `apply`.
+# Returns the first key at or after the given key, or None. Valid until the next `apply`.
 Seek = Callable[[bytes], bytes | None]
 
-# Begins at the smallest key that is not smaller than the one given. What it returns gives the next keys with each call,
-# at most as many as said; valid until the next `apply`.
+# Starts a scan at the first key at or after the given key. The returned function takes a count and returns the next
+# batch of at most that many keys. Valid until the next `apply`.
 Run = Callable[[bytes], Callable[[int], list[bytes]]]
 
-# The same, each with its record.
+# Like `Run`, but returns (key, record) pairs.
 RunRecords = Callable[[bytes], Callable[[int], list[tuple[bytes, bytes]]]]
 
-# The record under a key, or None.
+# Returns the record stored under a key, or None.
 Get = Callable[[bytes], bytes | None]
 
 # (key, record), or (key, None) to delete.
@@ -25,31 +25,31 @@ class Backend(Protocol):
 
     @property
     def epoch(self) -> int:
-        """A number that changes whenever the content may have changed: what was read under it is still true."""
+        """Return a number that changes whenever the content may have changed. Reads are valid within their epoch."""
         ...
 
     def get(self, key: bytes, /) -> bytes | None:
-        """The record under a key, or None."""
+        """Return the record stored under a key, or None."""
         ...
 
     def seeker(self) -> Seek:
-        """A function that finds keys in order; see `listing` for what is built on it."""
+        """Return a function that seeks keys in order. The `listing` module is built on it."""
         ...
 
     def run(self, key: bytes, /) -> Callable[[int], list[bytes]]:
-        """The keys from that one on, in runs: they cost a fraction of as many seeks."""
+        """Return a function that reads keys in batches from `key` on, much faster than one seek per key."""
         ...
 
     def run_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
-        """The same as `run`, with the record of each key."""
+        """Scan like `run`, but return (key, record) pairs."""
         ...
 
     def apply(self, changes: Sequence[Change]) -> None:
-        """Make all changes, in order, or none. Deleting what is not there is not an error."""
+        """Apply the changes in order, atomically. Deleting a missing key is not an error."""
         ...
 
     def size_bytes(self) -> int:
-        """Roughly the space the content takes."""
+        """Return the approximate size of the content."""
         ...
 
     def close(self) -> None:

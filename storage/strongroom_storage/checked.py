@@ -1,16 +1,16 @@
-"""A cache of decoded records: a copy is used only if the record's index of last change is still the same."""
+"""A cache of decoded records. An entry is valid only while its record's index of last change is the same."""
 
 from collections.abc import Callable
 from typing import Any, Final
 
-# Absent records are few; whoever asks for names that he makes up must not push out what others need.
+# Negative entries have their own limit, so that requests for invented names cannot evict useful entries.
 ABSENCES_MAX: Final = 1_024
 
 # About the tokens, policies and keys a busy node uses in a minute; at 2 KiB an object this is 32 MiB.
 OBJECTS_MAX: Final = 16_384
 
 Decoded = tuple[str, bytes, Callable[[bytes], Any], Any]
-"""A path, a value written there, a decoder, and what it makes of the value."""
+"""A path, the value written to it, a decoder, and the decoded object."""
 
 _NO_EPOCH: Final = -1
 
@@ -18,10 +18,10 @@ _NO_EPOCH: Final = -1
 class CheckedCache:
     """A bounded map from path to (epoch of the last check, record index, decoder, object).
 
-    An entry is used only if its record's index was compared with the store in the present epoch, so it is never
-    older than what reading and decoding again would give. When full the oldest entry goes.
+    An entry is used only if its index has been compared with the store in the current epoch, so it is never stale. When
+    the cache is full, the oldest entry is evicted.
 
-    `absences` has paths without a record, each with the epoch in which that was seen.
+    `absences` is the negative cache: it maps paths without a record to the epoch of that lookup.
     """
 
     __slots__ = ("absences", "entries", "objects_max")
@@ -32,25 +32,25 @@ class CheckedCache:
         self.objects_max = objects_max
 
     def store(self, key: str, epoch: int, index: int, decode: Callable[[bytes], Any], value: Any) -> None:
-        """Keep an object, in place of what was kept under the key."""
+        """Cache an object, replacing any previous entry for the key."""
         entries = self.entries
         entries[key] = (epoch, index, decode, value)
         if len(entries) > self.objects_max:
             del entries[next(iter(entries))]
 
     def renew(self, key: str, index: int, decode: Callable[[bytes], Any], value: Any) -> None:
-        """Keep the object of the record that was written at an index, if one is kept of the record before."""
+        """Cache the object that was written at `index`, but only if the key is already cached."""
         if key in self.entries:
             self.entries[key] = (_NO_EPOCH, index, decode, value)
 
     def miss(self, key: str, epoch: int) -> None:
-        """There is no record under a key now."""
+        """Record that a key does not exist in this epoch."""
         self.entries.pop(key, None)
         if len(self.absences) >= ABSENCES_MAX:
             self.absences.clear()
         self.absences[key] = epoch
 
     def clear(self) -> None:
-        """Forget everything."""
+        """Remove all entries."""
         self.entries.clear()
         self.absences.clear()

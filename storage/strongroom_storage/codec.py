@@ -1,6 +1,6 @@
-"""Encodes objects as msgpack and decodes them, with limits.
+"""Encode and decode msgpack, with size and depth limits.
 
-Maps keep the order of insertion; tuples come back as lists. Only plain values pass: no extension types.
+Maps keep insertion order, and tuples are decoded as lists. Extension types are not supported.
 """
 
 from typing import Any, Final
@@ -10,7 +10,7 @@ import msgpack
 from strongroom_storage.entry import VALUE_BYTES_MAX
 from strongroom_storage.errors import CodecInvalid, ValueTooLarge
 
-# Deeper than any honest record; msgpack's own parser stops at 512 (unpack) and 511 (pack).
+# Deeper than any legitimate record; msgpack's own limits are 512 (unpack) and 511 (pack).
 DEPTH_MAX: Final = 64
 
 
@@ -40,7 +40,7 @@ def unpack(packed: bytes) -> Any:
 
 
 def _is_deep(value: Any, levels: int) -> bool:
-    """Whether containers nest deeper than `levels`; msgpack has refused cycles and 511 levels already."""
+    """Return whether containers nest deeper than `levels`. msgpack has already rejected cycles and 511 levels."""
     if isinstance(value, dict):
         return levels == 0 or any(_is_deep(item, levels - 1) for item in value.values() if isinstance(item, _NESTS))
     if isinstance(value, (list, tuple)):

@@ -1,12 +1,12 @@
-"""The errors of the storage layer: one type for each reaction of a caller."""
+"""The errors of the storage layer: one type for each way a caller handles them."""
 
 
 class StorageError(Exception):
-    """Anything the storage layer refuses or cannot do."""
+    """The base class of storage errors."""
 
 
 class InputRefused(StorageError):
-    """The caller's key or value breaks a rule; asking again will not help."""
+    """The caller's key or value is invalid; retrying will not help."""
 
 
 class KeyInvalid(InputRefused):
@@ -18,7 +18,7 @@ class KeyTooLong(InputRefused):
 
 
 class ValueTooLarge(InputRefused):
-    """A value or a whole transaction is larger than its limit, or nested too deeply to be packed."""
+    """A value or a transaction exceeds its size limit, or a value is nested too deeply to be encoded."""
 
 
 class CodecInvalid(StorageError):
@@ -30,7 +30,7 @@ class BarrierSealed(StorageError):
 
 
 class BarrierInitialized(StorageError):
-    """A keyring exists already; making another would orphan everything stored under it."""
+    """A keyring already exists; creating another would orphan everything stored under it."""
 
 
 class BarrierUninitialized(StorageError):
@@ -38,7 +38,7 @@ class BarrierUninitialized(StorageError):
 
 
 class RootKeyInvalid(StorageError):
-    """The root key given does not open the keyring."""
+    """The root key does not decrypt the keyring."""
 
 
 class NotActive(StorageError):
@@ -46,15 +46,15 @@ class NotActive(StorageError):
 
 
 class LogBusy(StorageError):
-    """Too many writes wait for the log; nothing happened and the caller may try again later."""
+    """Too many writes are queued for the log. Nothing was written, and the caller may retry later."""
 
 
 class LogFull(LogBusy):
-    """There is no space for more writes, here or on too many other nodes; nothing happened. Reads go on."""
+    """This node or too many others are out of disk space. Nothing was written, and reads still work."""
 
 
 class LogFailed(StorageError):
-    """The log stopped after a failure and takes no more writes; nothing happened."""
+    """The log has stopped after a failure and accepts no more writes. Nothing was written."""
 
 
 class CommitUnknown(StorageError):
@@ -62,7 +62,7 @@ class CommitUnknown(StorageError):
 
 
 class FrameInvalid(StorageError):
-    """A record does not open: it was changed, moved to another path, or is of another kind."""
+    """A record cannot be decrypted: it was modified, moved to another path, or is of another kind."""
 
 
 class KeyTermUnknown(FrameInvalid):
@@ -70,15 +70,15 @@ class KeyTermUnknown(FrameInvalid):
 
 
 class KeyTermExhausted(StorageError):
-    """A key term has sealed as many frames as AES-GCM allows; the keyring must be rotated."""
+    """A key term has reached the encryption limit of AES-GCM; the keyring must be rotated."""
 
 
 class StoreDamaged(StorageError):
-    """The data on disk are damaged. The message names the file and the remedy."""
+    """The data on disk is corrupt. The message names the file and the remedy."""
 
 
 class StoreFull(StorageError):
-    """The disk has no space for a change. Nothing of it happened, and it may be tried again."""
+    """The disk is full. No part of the change was applied, and it may be retried."""
 
 
 class StoreLocked(StorageError):

@@ -1,4 +1,4 @@
-"""Files that are replaced whole, folders whose names are durable, and disks that are full."""
+"""File system helpers: atomic file replacement, directory syncs, and detection of a full disk."""
 
 import errno
 import os
@@ -9,30 +9,30 @@ from typing import Final
 
 from strongroom_storage.errors import StoreFull
 
-# A disk, a quota, and a limit on the size of a file: all go away without a restart, and nothing is broken.
+# A full disk, an exceeded quota and a file size limit. None corrupts data, and all can clear without a restart.
 _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
 def is_full(error: BaseException | None) -> bool:
-    """True for an error that only means lack of space."""
+    """Return whether an error only indicates a lack of space."""
     return isinstance(error, StoreFull) or (isinstance(error, OSError) and error.errno in _FULL)
 
 
 def free_bytes(folder: Path) -> int:
-    """The free bytes on the disk of a folder. Quotas are not considered."""
+    """Return the free bytes on a directory's file system, ignoring quotas."""
     space = os.statvfs(folder)
     return space.f_bavail * space.f_frsize
 
 
 def has_room(folder: Path, size: int) -> bool:
-    """Whether a file of so many bytes fits. Raises OSError if something else is wrong."""
+    """Return whether a file of `size` bytes fits in the directory. Raises OSError for other failures."""
     if free_bytes(folder) < size:
         return False
     probe = folder / "probe.new"
     try:
         handle = os.open(probe, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         try:
-            os.posix_fallocate(handle, 0, size)  # only this sees a quota
+            os.posix_fallocate(handle, 0, size)  # only an allocation detects a quota
         finally:
             os.close(handle)
             probe.unlink(missing_ok=True)
@@ -44,7 +44,7 @@ def has_room(folder: Path, size: int) -> bool:
 
 
 def sync_folder(folder: Path) -> None:
-    """Make the names in a folder durable."""
+    """Sync a directory so that its entries are durable."""
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(handle)
@@ -53,10 +53,10 @@ def sync_folder(folder: Path) -> None:
 
 
 def open_below(root: Path, parts: Iterable[str]) -> int:
-    """The descriptor of a folder below another one, made for its owner only if it is absent.
+    """Open a directory under `root` and return its descriptor. Missing directories are created with mode 0700.
 
-    Each step goes by the descriptor before it and follows no link, so nobody can put one into a path that was looked at
-    already. Raises OSError, with the whole path of what is in the way.
+    Each component is opened relative to its parent's descriptor without following symlinks, so an attacker cannot swap
+    in a link after a check. Raises OSError with the full path of the component that failed.
     """
     flags = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
     at, handle = root, -1
@@ -79,9 +79,9 @@ def open_below(root: Path, parts: Iterable[str]) -> int:
 
 
 def replace_file(path: Path, content: bytes) -> None:
-    """Write a small file so that after a crash there is the old content or the new, durably; mode 0600."""
+    """Replace a small file atomically and durably, with mode 0600."""
     draft = path.with_name(path.name + ".new")
-    draft.unlink(missing_ok=True)  # what a crash left may have another mode, or be a link
+    draft.unlink(missing_ok=True)  # a file left by a crash may have another mode, or be a symlink
     handle = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
         write_whole(handle, content, 0)
@@ -93,7 +93,7 @@ def replace_file(path: Path, content: bytes) -> None:
 
 
 def write_whole(handle: int, content: bytes, at: int) -> None:
-    """Write all of it at an offset: a disk that gets full may take a part, and says so only when asked again."""
+    """Write all of `content` at an offset. A full disk can cause a short write and fail only on the next call."""
     written = 0
     while written < len(content):
         written += os.pwrite(handle, content[written:] if written else content, at + written)

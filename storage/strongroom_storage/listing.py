@@ -1,8 +1,7 @@
-"""Lists names in order, one level or all below, without loading a whole folder.
+"""List keys in order, one level deep or recursively, without loading an entire directory.
 
-`/` sorts just before `0`, so everything below the folder `a/` lies in [`a/`, `a0`): one seek passes a folder of any
-size. Names that are no folders come in runs of keys where the store offers them, since a seek for each costs five times
-as much.
+`/` sorts just before `0`, so all keys under `a/` lie in [`a/`, `a0`), and one seek skips a subdirectory of any size.
+Leaf names are read in batches ("runs") if the store supports it, because one seek per name costs five times as much.
 """
 
 from bisect import bisect_left
@@ -14,20 +13,21 @@ from strongroom_storage.errors import KeyTooLong
 
 _PAST_FOLDER = b"0"
 _JUST_AFTER = b"\x00"
-_FIRST = b"\x01"  # keys of the store itself begin with NUL and are never listed
-_POSITION_BYTES_MAX = 511  # what LMDB can seek
+_FIRST = b"\x01"  # internal keys start with NUL and are never listed
+_POSITION_BYTES_MAX = 511  # the longest key that LMDB can seek
 
-# The first run and the largest. A run that meets a folder was read in vain from there on, so it begins small, and only
-# after two names in a row that are none.
+# The first and the largest batch size. The part of a batch after a subdirectory is wasted, so batches start small, and
+# only after two consecutive leaf names.
 _RUN_KEYS_MIN = 4
-_RUN_KEYS_MAX = 64  # the last one reads past the folder: half of this on average, and a key costs most of a listing
+_RUN_KEYS_MAX = 64  # the last batch overshoots by half of this on average, and reading keys dominates the cost
 _RUN_AFTER = 2
 
 
 def list_page(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1, run: Run | None = None) -> list[str]:
-    """Names one level below `prefix`: keys as `a`, folders as `dir/`; sorted, those greater than `after` only.
+    """Return the sorted names directly under `prefix` that follow `after`: keys as `a`, directories as `dir/`.
 
-    At most `limit` names unless it is negative. Costs one seek a name at most, whatever the folders hold.
+    Returns at most `limit` names unless it is negative. Costs at most one seek per name, whatever the size of the
+    subdirectories.
     """
     names: list[str] = []
     skip = len(prefix)
@@ -54,7 +54,7 @@ def list_page(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1, ru
 
 
 def _take_runs(run: Run, prefix: bytes, position: bytes, names: list[str], limit: int) -> bytes:
-    """Add the names from `position` on until a folder comes, all are there or the limit is reached; where to go on."""
+    """Append names from `position` up to a subdirectory, the end or the limit. Return the position to resume at."""
     end = prefix[:-1] + _PAST_FOLDER if prefix else b"\xff"
     following, tail_of, count = run(position), itemgetter(slice(len(prefix), None)), _RUN_KEYS_MIN
     while len(names) != limit:
@@ -63,7 +63,7 @@ def _take_runs(run: Run, prefix: bytes, position: bytes, names: list[str], limit
         tails = list(map(tail_of, keys[: bisect_left(keys, end)] if is_last else keys))
         if not tails:
             return end
-        text = b"\0".join(tails).decode()  # no key holds NUL, so one piece of text is enough for all
+        text = b"\0".join(tails).decode()  # no key contains NUL, so one decode covers the batch
         if "/" in text:
             plain = next(at for at, tail in enumerate(tails) if b"/" in tail)
             names += [tail.decode() for tail in tails[:plain]]
@@ -77,7 +77,7 @@ def _take_runs(run: Run, prefix: bytes, position: bytes, names: list[str], limit
 
 
 def walk(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1) -> list[str]:
-    """Keys below `prefix` at any depth, relative to it; sorted, those greater than `after` only."""
+    """Return the sorted keys at any depth under `prefix` that follow `after`, relative to the prefix."""
     keys: list[str] = []
     skip = len(prefix)
     position = prefix + after if after.endswith(b"/") else _start(prefix, after)
@@ -91,7 +91,7 @@ def walk(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1) -> list
 
 
 def count(run: Run, prefix: bytes) -> int:
-    """How many keys there are below `prefix`, at any depth."""
+    """Count the keys at any depth under `prefix`."""
     total, following, end = 0, run(prefix), prefix[:-1] + _PAST_FOLDER
     while True:
         found = bisect_left(following(_RUN_KEYS_MAX), end)
@@ -101,7 +101,7 @@ def count(run: Run, prefix: bytes) -> int:
 
 
 def indexes(run: RunRecords, prefix: bytes) -> dict[str, int]:
-    """Keys below `prefix` at any depth, relative to it, each with the index of its last change."""
+    """Map each key at any depth under `prefix`, relative to it, to the index of its last change."""
     found: dict[str, int] = {}
     skip, following = len(prefix), run(prefix)
     while True:
@@ -115,7 +115,7 @@ def indexes(run: RunRecords, prefix: bytes) -> dict[str, int]:
 
 
 def page_start(prefix: str, path: str, after: str) -> tuple[bytes, bytes]:
-    """The key prefix of the folder `path` and the name to start after, as stored. Raises KeyTooLong."""
+    """Return the encoded key prefix of the directory `path` and the encoded name `after`. Raises KeyTooLong."""
     folder = (prefix + path).encode("utf-8", "surrogatepass")
     if folder and not folder.endswith(b"/"):
         folder += b"/"
@@ -126,7 +126,7 @@ def page_start(prefix: str, path: str, after: str) -> tuple[bytes, bytes]:
 
 
 def _start(prefix: bytes, after: bytes) -> bytes:
-    """The smallest position that may hold a name greater than `after`."""
+    """Return the first position that can hold a name greater than `after`."""
     if not after:
         return prefix or _FIRST
     if after.endswith(b"/"):

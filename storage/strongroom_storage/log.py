@@ -5,7 +5,7 @@ from typing import Protocol
 
 from strongroom_storage.ticket import Ticket
 
-# (key, flags byte | body), or (key, None) to delete: a record without its index, which the log will give it.
+# (key, flags byte | body), or (key, None) to delete. The log assigns the record's index.
 Operation = tuple[bytes, bytes | None]
 
 
@@ -14,7 +14,7 @@ class WriteLog(Protocol):
 
     @property
     def is_active(self) -> bool:
-        """Whether this node may write."""
+        """Return whether this node may write."""
         ...
 
     def admit(self) -> None:
@@ -22,9 +22,10 @@ class WriteLog(Protocol):
         ...
 
     def submit(self, operations: Sequence[Operation]) -> Ticket:
-        """Queue one transaction; the order of calls is the order of execution.
+        """Queue one transaction. Transactions execute in the order of the calls.
 
-        The ticket gives the index once the change is durable and applied here. It fails with CommitUnknown if the log
-        failed meanwhile, with NotActive, LogBusy or LogFailed if it is certain that nothing happened.
+        The ticket resolves to the index once the change is durable and applied on this node. It fails with
+        CommitUnknown if the log failed in the meantime, or with NotActive, LogBusy or LogFailed if the write definitely
+        did not happen.
         """
         ...

@@ -1,4 +1,4 @@
-"""Writes that are not applied yet, laid over the store, so that a transaction sees them."""
+"""An overlay of unapplied writes on the store, so that transactions can read them."""
 
 from collections.abc import Iterable
 
@@ -8,7 +8,7 @@ from strongroom_storage.backend import Seek
 
 
 class Overlay:
-    """Keys with new plaintext, or with None where they are deleted. Sorted only when somebody lists."""
+    """A map from keys to new plaintext, or to None for deletions. The keys are sorted lazily, on the first seek."""
 
     __slots__ = ("_order", "_writers", "values")
 
@@ -18,14 +18,14 @@ class Overlay:
         self._order: SortedList[bytes] | None = None
 
     def set(self, key: bytes, value: bytes | None, writer: int = 0) -> None:
-        """Lay a value, or a deletion, over a key. `writer` says on whose behalf."""
+        """Set a key's value, or None for a deletion. `writer` identifies the transaction."""
         if self._order is not None and key not in self.values:
             self._order.add(key)
         self.values[key] = value
         self._writers[key] = writer
 
     def settle(self, keys: Iterable[bytes], writer: int) -> None:
-        """Take away what `writer` laid, except where a later writer has laid over it."""
+        """Remove the entries of `writer`, except those that a later writer has overwritten."""
         writers = self._writers
         for key in keys:
             if writers.get(key) == writer:
@@ -37,13 +37,13 @@ class Overlay:
             self._order = None
 
     def clear(self) -> None:
-        """Take away everything."""
+        """Remove all entries."""
         self.values.clear()
         self._writers.clear()
         self._order = None
 
     def seek(self, key: bytes) -> bytes | None:
-        """The smallest key laid over, deleted or not, that is not below the one given."""
+        """Return the first key at or after `key`, including deleted keys, or None."""
         if not self.values:
             return None
         if self._order is None:
@@ -53,7 +53,7 @@ class Overlay:
 
 
 def merged(base: Seek, *overlays: Overlay) -> Seek:
-    """A seek over a store with overlays; where they differ about a key the first overlay given is right."""
+    """Return a seek function over a store and its overlays. Earlier overlays take precedence."""
 
     def seek(position: bytes) -> bytes | None:
         while True:

@@ -1,7 +1,7 @@
-"""The future outcome of a queued write.
+"""A lightweight future for the outcome of a queued write.
 
-A future of the event loop would do, at the price of two more passes of the loop for each write: one to call back, one
-to shield it from whoever stops waiting. A ticket calls back at once, and nobody can cancel it.
+An asyncio future would cost two more event loop iterations per write: one to run its callbacks, and one to shield it
+from a canceled waiter. A ticket runs its callbacks synchronously and cannot be canceled.
 """
 
 import asyncio
@@ -9,9 +9,9 @@ from collections.abc import Callable, Generator
 
 
 class Ticket:
-    """Settled once, with an index or an error; then calls back at once, in order, and wakes who awaits it.
+    """A future that resolves once, to an index or an error, then runs its callbacks in order and wakes its waiters.
 
-    Await it as often as you like; cancelling a wait changes nothing for the write or for others who wait.
+    It can be awaited any number of times. Canceling a waiter affects neither the write nor other waiters.
     """
 
     __slots__ = ("_callbacks", "_error", "_index", "_woken", "is_settled")
@@ -24,17 +24,17 @@ class Ticket:
         self._woken: list[asyncio.Future[None]] = []
 
     def settle(self, index: int) -> None:
-        """The write is durable and applied here, at this index."""
+        """Resolve the ticket: the write is durable and applied on this node at `index`."""
         self._index = index
         self._call()
 
     def fail(self, error: BaseException) -> None:
-        """The write did not happen, or nobody knows; the error says which."""
+        """Fail the ticket. The error type shows whether the write was rejected or its outcome is unknown."""
         self._error = error
         self._call()
 
     def on_settled(self, callback: Callable[[], object]) -> None:
-        """Call when settled; `callback` may not raise and may not write."""
+        """Run `callback` when the ticket is settled. The callback must not raise or write."""
         if self.is_settled:
             callback()
         else:
@@ -42,11 +42,11 @@ class Ticket:
 
     @property
     def error(self) -> BaseException | None:
-        """The error, if the write failed."""
+        """Return the error if the write failed, or None."""
         return self._error
 
     def result(self) -> int:
-        """The index, once settled. Raises the error the write failed with."""
+        """Return the index of a settled ticket, or raise the error of the write."""
         if not self.is_settled:
             raise asyncio.InvalidStateError("the write is not settled yet")
         if self._error is not None:
@@ -54,7 +54,7 @@ class Ticket:
         return self._index
 
     def __await__(self) -> Generator[object, None, int]:
-        """Wait until it is settled; the index, or the error."""
+        """Wait until the ticket is settled, then return the index or raise the error."""
         if not self.is_settled:
             woken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._woken.append(woken)
@@ -67,6 +67,6 @@ class Ticket:
         for callback in callbacks:
             callback()
         for woken in self._woken:
-            if not woken.done():  # else it has stopped waiting
+            if not woken.done():  # otherwise the waiter was canceled
                 woken.set_result(None)
         self._woken.clear()

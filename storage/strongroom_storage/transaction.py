@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# What one call of `delete_tree` takes at most: a few milliseconds of work and half a megabyte of log.
+# The limit for one call of `delete_tree`: a few milliseconds of work and half a megabyte of log.
 DELETE_TREE_KEYS_MAX: Final = 10_000
 
 
@@ -36,10 +36,10 @@ class _Work:
 
 
 class Transaction:
-    """One atomic change; never await inside its `with` block, then `await commit()` after it.
+    """One atomic change. Never await inside its `with` block; `await commit()` after it.
 
-    At the end of the block the writes are sealed and queued at once, so that the next transaction sees them. An
-    exception inside the block drops everything.
+    When the block exits, the writes are encrypted and queued immediately, so that the next transaction sees them. An
+    exception inside the block discards all writes.
     """
 
     __slots__ = ("_barrier", "_prefix", "_work")
@@ -52,7 +52,7 @@ class Transaction:
         self._work = work or _Work()
 
     def __enter__(self) -> Self:
-        """Open the block. Raises TransactionClosed for a second one."""
+        """Enter the block. Raises TransactionClosed if the transaction is already open or submitted."""
         if self._work.is_open or self._work.committed is not None:
             raise TransactionClosed("a transaction has one block")
         self._work.is_open = True
@@ -61,7 +61,7 @@ class Transaction:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Seal and queue the writes, or drop them if the block failed."""
+        """Encrypt and queue the writes, or discard them if the block raised."""
         work = self._work
         work.is_open = False
         if kind is not None:
@@ -71,11 +71,11 @@ class Transaction:
 
     @property
     def has_written(self) -> bool:
-        """Whether there is something to commit, once the block has ended."""
+        """Return whether the block has exited and queued a write."""
         return self._work.committed is not None
 
     def get(self, path: str) -> bytes | None:
-        """The value under a path as this transaction sees it, or None."""
+        """Return the value at a path as this transaction sees it, or None."""
         self._require_open()
         key = key_bytes(self._prefix + path)
         for overlay in (self._work.writes, self._barrier.in_flight):
@@ -84,10 +84,10 @@ class Transaction:
         return self._barrier.read(key)
 
     def get_checked(self, path: str, decode: Callable[[bytes], T]) -> T | None:
-        """The decoded value as this transaction sees it; kept between calls unless it is not applied yet."""
+        """Return the decoded value as this transaction sees it. Only applied values are cached."""
         self._require_open()
         full = self._prefix + path
-        key = full.encode("utf-8", "surrogatepass")  # what is no key is in no overlay, and refused below
+        key = full.encode("utf-8", "surrogatepass")  # an invalid key is in no overlay, and is rejected below
         for overlay in (self._work.writes, self._barrier.in_flight):
             if key in overlay.values:
                 value = overlay.values[key]
@@ -95,15 +95,15 @@ class Transaction:
         return self._barrier.whole.get_checked(full, decode)
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
-        """As StorageView.list_page, as this transaction sees it."""
+        """List names like `StorageView.list_page`, including unapplied writes."""
         return listing.list_page(self._seek(), *listing.page_start(self._prefix, path, after), limit)
 
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
-        """As StorageView.walk, as this transaction sees it."""
+        """List keys like `StorageView.walk`, including unapplied writes."""
         return listing.walk(self._seek(), *listing.page_start(self._prefix, path, after), limit)
 
     def unapplied(self, folder: str) -> list[str]:
-        """Keys below a folder that were written or deleted, here or by what is in flight, and are not applied yet."""
+        """Return the keys under a prefix that this transaction or one in flight has written or deleted."""
         self._require_open()
         prefix, _ = listing.page_start(self._prefix, folder, "")
         overlays = (self._work.writes, self._barrier.in_flight)
@@ -116,10 +116,10 @@ class Transaction:
         self._write(path, value)
 
     def put_checked(self, path: str, value: bytes, decode: Callable[[bytes], T], decoded: T) -> None:
-        """Write a value of which `decode` makes `decoded`. Treat that as immutable.
+        """Write a value together with `decoded`, the result of `decode(value)`. Treat `decoded` as immutable.
 
-        If `get_checked` keeps the object of the value before, it will have this one in its place, without decrypting
-        and decoding what has just been written.
+        If `get_checked` has cached the previous value, `decoded` replaces it, which saves decrypting and decoding the
+        new value.
         """
         self.put(path, value)
         self._work.decoded.append((self._prefix + path, value, decode, decoded))
@@ -137,14 +137,14 @@ class Transaction:
         return len(keys)
 
     def at(self, other: "StorageView") -> "Transaction":
-        """This same transaction seen from another view, so that one commit spans several."""
+        """Return this transaction scoped to another view, so that one commit can span several views."""
         self._require_open()
         return Transaction(self._barrier, other.prefix, self._work)
 
     async def commit(self) -> int:
-        """Wait until the change is durable and applied here; its index, or 0 if there was nothing to write.
+        """Wait until the change is durable and applied on this node. Return its index, or 0 if nothing was written.
 
-        Raises CommitUnknown if the log failed meanwhile. Cancelling the wait does not take the change back.
+        Raises CommitUnknown if the log failed in the meantime. Canceling the wait does not roll the change back.
         """
         work = self._work
         if work.is_open:

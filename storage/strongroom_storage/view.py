@@ -17,7 +17,7 @@ T = TypeVar("T")
 class Known(NamedTuple, Generic[T]):
     """A decoded value with the index of its last change.
 
-    `store` counts how often everything was replaced before: a restored record may have the index that another one had.
+    `store` counts replacements of the entire store, because a restored record may reuse another record's index.
     """
 
     store: int
@@ -43,25 +43,25 @@ class StorageView:
         self._absences = barrier.checked.absences
 
     def get(self, path: str) -> bytes | None:
-        """The value under a path, or None. Raises FrameInvalid if what is stored does not open."""
+        """Return the value at a path, or None. Raises FrameInvalid if the record cannot be decrypted."""
         return self._barrier.read(key_bytes(self.prefix + path))
 
     def index_of(self, path: str) -> int:
-        """Index of the last change of a path, 0 if absent; nothing is decrypted."""
+        """Return the index of a path's last change, or 0 if it is absent. Nothing is decrypted."""
         self._barrier.require_unsealed()
         record = self._backend.get(key_bytes(self.prefix + path))
         return 0 if record is None else record_index(record)
 
     def size_of(self, path: str) -> int:
-        """Bytes of the value under a path, -1 if absent; nothing is decrypted."""
+        """Return the size in bytes of the value at a path, or -1 if it is absent. Nothing is decrypted."""
         self._barrier.require_unsealed()
         record = self._backend.get(key_bytes(self.prefix + path))
         return -1 if record is None else len(record) - BODY_AT - OVERHEAD_BYTES
 
     def get_checked(self, path: str, decode: Callable[[bytes], T]) -> T | None:
-        """The decoded value, kept between calls while its record is unchanged. Treat it as immutable.
+        """Return the decoded value, cached while its record is unchanged. Treat it as immutable.
 
-        Pass the same `decode` each time (a module's function, not a new lambda), else nothing is kept.
+        Pass the same `decode` each time (a module-level function, not a new lambda), or the cache always misses.
         """
         full = self.prefix + path
         backend = self._backend
@@ -81,7 +81,7 @@ class StorageView:
         return self._decode(full, decode)
 
     def forget(self, path: str) -> None:
-        """Let go of the decoded value that is kept of a path which will not be asked for again."""
+        """Evict the cached value of a path that will not be read again."""
         self._cached.pop(self.prefix + path, None)
 
     def _decode(self, full: str, decode: Callable[[bytes], T]) -> T | None:
@@ -96,9 +96,9 @@ class StorageView:
         return value
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
-        """Names one level below a path: `a`, `dir/`; sorted, those greater than `after`, at most `limit` (-1: all).
+        """Return up to `limit` (-1: all) sorted names directly under a path that follow `after`: `a`, `dir/`.
 
-        A folder costs one seek whatever it holds.
+        A subdirectory costs one seek, whatever its size.
         """
         self._barrier.require_unsealed()
         backend = self._backend
@@ -106,21 +106,21 @@ class StorageView:
         return listing.list_page(backend.seeker(), *start, limit, backend.run)
 
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
-        """Keys at any depth below a path, relative to it; sorted, those greater than `after`, at most `limit`."""
+        """Return up to `limit` sorted keys at any depth under a path that follow `after`, relative to the path."""
         self._barrier.require_unsealed()
         return listing.walk(self._backend.seeker(), *listing.page_start(self.prefix, path, after), limit)
 
     def all_read(self, number: int) -> bool:
-        """Whether all nodes of the cluster read that format; while they are upgraded, some may be older.
+        """Return whether all nodes of the cluster can read format `number`. During an upgrade, some may not.
 
-        To be asked before a record is written that the last release would misread, or spoil when it writes it again.
+        Check this before writing a record that the previous release would misread, or corrupt when rewriting it.
         """
         return self._barrier.all_read(number)
 
     def table(self, folder: str, decode: Callable[[bytes], T], known: Mapping[str, Known[T]]) -> dict[str, Known[T]]:
-        """Every value at any depth below a folder, decoded: for what is kept whole in memory.
+        """Decode every value at any depth under a prefix, for tables that are held entirely in memory.
 
-        What has not changed is taken from `known`, an earlier result, at a fraction of the price.
+        Unchanged entries are reused from `known`, a previous result, which is much cheaper than decoding them.
         """
         self._barrier.require_unsealed()
         store, found = self._barrier.keys.replacements, {}
@@ -133,18 +133,18 @@ class StorageView:
         return found
 
     def count(self, folder: str) -> int:
-        """How many keys there are at any depth below a folder, without a name of them."""
+        """Count the keys at any depth under a prefix without listing them."""
         self._barrier.require_unsealed()
         return listing.count(self._backend.run, listing.page_start(self.prefix, folder, "")[0])
 
     def within(self, path: str) -> "StorageView":
-        """The view of a folder of this view; `path` ends with a slash."""
+        """Return a nested view. `path` must end with a slash."""
         return StorageView(self._barrier, self.prefix + path)
 
     def transaction(self) -> Transaction:
-        """A write transaction, whose block begins at once. Raises BarrierSealed, NotActive, LogBusy or LogFailed."""
+        """Create a write transaction to enter at once. Raises BarrierSealed, NotActive, LogBusy or LogFailed."""
         return Transaction(self._barrier, self.prefix)
 
     def __repr__(self) -> str:
-        """Name the prefix."""
+        """Show the prefix."""
         return f"<StorageView {self.prefix}>"

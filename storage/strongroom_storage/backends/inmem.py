@@ -1,4 +1,4 @@
-"""The store of tests and of dev mode: a sorted dictionary."""
+"""The in-memory store for tests and dev mode: a sorted dictionary."""
 
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
@@ -9,7 +9,7 @@ from strongroom_storage.backend import Change, Get, Seek
 
 
 class InmemBackend:
-    """Keeps everything on the heap and nothing after `close`."""
+    """A backend that holds all records on the heap and discards them on `close`."""
 
     def __init__(self) -> None:
         self._records: SortedDict[bytes, bytes] = SortedDict()
@@ -18,7 +18,7 @@ class InmemBackend:
         self._bytes = 0
 
     def seeker(self) -> Seek:
-        """A function that finds the smallest key not below the one given."""
+        """Return a function that finds the first key at or after a given key."""
         records = self._records
         keys = records.keys()
 
@@ -29,17 +29,17 @@ class InmemBackend:
         return seek
 
     def run(self, key: bytes, /) -> Callable[[int], list[bytes]]:
-        """The keys from that one on, in runs."""
+        """Return a function that reads keys in batches from `key` on."""
         keys = self._records.irange(key)
         return lambda count: list(islice(keys, count))
 
     def run_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
-        """The same, each with its record."""
+        """Scan like `run`, but return (key, record) pairs."""
         records, keys = self._records, self._records.irange(key)
         return lambda count: [(key, records[key]) for key in islice(keys, count)]
 
     def apply(self, changes: Sequence[Change]) -> None:
-        """Make all changes in order."""
+        """Apply the changes in order."""
         records = self._records
         for key, record in changes:
             old = records.get(key)
@@ -53,15 +53,15 @@ class InmemBackend:
         self.epoch += 1
 
     def moment(self) -> "Moment":
-        """All keys and records as they are now."""
+        """Return a point-in-time copy of all keys and records."""
         return Moment(list(self._records.items()))
 
     def size_bytes(self) -> int:
-        """Bytes of keys and records."""
+        """Return the total size of keys and records."""
         return self._bytes
 
     def close(self) -> None:
-        """Forget everything."""
+        """Discard all records."""
         self._records.clear()
         self.epoch += 1
 
@@ -73,9 +73,9 @@ class Moment:
         self._records = records
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
-        """All of it, in the order of the keys."""
+        """Iterate over all (key, record) pairs in key order."""
         return iter(self._records)
 
     def close(self) -> None:
-        """Forget it."""
+        """Discard the copy."""
         self._records = []

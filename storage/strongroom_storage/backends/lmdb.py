@@ -1,7 +1,7 @@
-"""The durable store: one LMDB environment, keys in the order of their bytes.
+"""The durable store: one LMDB environment, with keys in bytewise order.
 
-Commits are not synced: the journal is the write-ahead log. After a killed process the file is whole, because the
-kernel holds what was written; after a power cut it may not be, and `cluster.recovery` does not trust it then.
+Commits are not synced, because the journal is the write-ahead log. The file is intact after a process crash, since the
+kernel holds the written pages. After a power failure it may be corrupt, so `cluster.recovery` does not trust it.
 """
 
 import errno
@@ -27,26 +27,26 @@ DATA_FILE: Final = "data.mdb"
 LOCK_FILE: Final = "lock.mdb"
 _RETIRED: Final = "retired-"
 
-# What a moment reads before others have their turn: well below a millisecond of work.
+# How much a `Moment` reads before it releases its lock: well under a millisecond of work.
 _SLICE_RECORDS: Final = 64
 _SLICE_BYTES: Final = 64 << 10
 
-# More than one transaction writes. Where less is free, a commit that failed with an I/O error failed for want of space:
-# that is what LMDB makes of a write that the disk took a part of.
+# More than any one transaction writes. With less free space, an I/O error on commit is treated as a full disk, because
+# that is how LMDB reports a partial write.
 _ROOM_BYTES: Final = 64 << 20
 
-# More than the lock file and the first pages take. LMDB writes the former through a map: a bus error without space.
+# Enough for the lock file and the first pages. LMDB maps the lock file, so a full disk would cause a bus error.
 _NEW_BYTES: Final = 64 << 10
 
-# Address space, not memory or disk. Beyond it the map is doubled.
+# Address space, not memory or disk. The map is doubled when it is full.
 MAP_BYTES_MIN: Final = 64 << 30
 
 
 class LMDBBackend:
-    """The store in a folder, which holds `data.mdb`.
+    """A store in a directory that contains `data.mdb`.
 
-    Reading takes about a microsecond: one read transaction stays open and is renewed after a change only. With
-    `read_only` another process may map the same store; it sees changes after `refresh`.
+    A read takes about a microsecond: one read transaction stays open and is renewed only after a change. With
+    `read_only`, another process can map the same store; it sees changes after `refresh`.
     """
 
     def __init__(
@@ -57,9 +57,10 @@ class LMDBBackend:
         map_bytes_min: int = MAP_BYTES_MIN,
         is_durable: bool = False,
     ) -> None:
-        """Open or make it. With `is_durable` each change is synced, in LMDB's order: the tree before what names it.
+        """Open or create the store.
 
-        Raises StoreDamaged, or StoreFull if there is no space for a new one.
+        With `is_durable`, each commit is synced in LMDB's order: the tree first, then the meta page. Raises
+        StoreDamaged, or StoreFull if there is no space for a new store.
         """
         self.file = folder / DATA_FILE
         if not (read_only or (folder / LOCK_FILE).exists()):
@@ -88,7 +89,7 @@ class LMDBBackend:
         self.epoch: int = self._epochs_before + self._reader.id()
 
     def get(self, key: bytes, /) -> bytes | None:
-        """The record under a key, or None. Raises StoreDamaged."""
+        """Return the record stored under a key, or None. Raises StoreDamaged."""
         try:
             return self._read(key)
         except lmdb.Error as error:
@@ -98,7 +99,7 @@ class LMDBBackend:
         return StoreDamaged(f"{self.file} cannot be read ({error}): stop the node and move the file away to rebuild it")
 
     def seeker(self) -> Seek:
-        """A function that finds the smallest key not below the one given."""
+        """Return a function that finds the first key at or after a given key."""
         cursor = self._reader.cursor()
         set_range, current = cursor.set_range, cursor.key
 
@@ -111,11 +112,11 @@ class LMDBBackend:
         return seek
 
     def run(self, key: bytes, /) -> Callable[[int], list[bytes]]:
-        """The keys from that one on, in runs."""
+        """Return a function that reads keys in batches from `key` on."""
         return self._run(key, values=False)
 
     def run_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
-        """The same, each with its record."""
+        """Scan like `run`, but return (key, record) pairs."""
         return self._run(key, values=True)
 
     def _run(self, key: bytes, *, values: bool) -> Callable[[int], list[Any]]:
@@ -134,16 +135,16 @@ class LMDBBackend:
         return following
 
     def apply(self, changes: Sequence[Change]) -> None:
-        """Make all changes in one LMDB transaction; grows the map when it is full.
+        """Apply the changes in one LMDB transaction, and grow the map if it is full.
 
-        Raises StoreFull if the disk has no space, and then nothing happened.
+        Raises StoreFull if the disk is full; the store is then unchanged.
         """
         self._transact(partial(_change, changes))
 
     def _transact(self, write: Callable[[Any], None]) -> None:
-        """Have `write` use one transaction, and once more with a larger map if that is full. Raises StoreFull."""
+        """Call `write` in one transaction, and retry with a larger map if the map is full. Raises StoreFull."""
         while True:
-            self._reader.abort()  # else the pages it sees could not be used again
+            self._reader.abort()  # an open reader would prevent reuse of its pages
             try:
                 with self._env.begin(write=True) as writer:
                     write(writer)
@@ -158,63 +159,66 @@ class LMDBBackend:
                 self._renew()
 
     def _require_space(self, error: lmdb.Error) -> None:
-        """Raise StoreFull if a transaction was given up because the disk is full; the store is as it was before it."""
-        code = getattr(error, "code", 0)  # only what has no class of its own has one
+        """Raise StoreFull if a transaction was aborted because the disk is full. The store is then unchanged."""
+        code = getattr(error, "code", 0)  # only errors without a class of their own have a code
         is_full = isinstance(error, lmdb.DiskError) or code == errno.EDQUOT
         if is_full or (code == errno.EIO and not has_room(self.file.parent, _ROOM_BYTES)):
             raise StoreFull(f"no space left for {self.file}") from error
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
-        """Put records behind all that are there, in the order of their keys: several times as fast as `apply`.
+        """Append sorted records after all existing keys, several times faster than `apply`.
 
-        Raises StoreFull as that does.
+        Raises StoreFull if the disk is full.
         """
         self._transact(partial(_append, records))
 
     def _grow(self) -> None:
         if self._snapshot is not None:
-            self._snapshot.lose()  # LMDB ends all read transactions when it moves the map
+            self._snapshot.lose()  # LMDB invalidates all read transactions when it remaps
         self._end_moments()
         self._resident.forget()
         self._env.set_mapsize(self._env.info()["map_size"] * 2)
 
     def refresh(self) -> None:
-        """See what other processes have applied since; costs about a microsecond."""
+        """Pick up the changes that other processes have applied. Costs about a microsecond."""
         self._reader.abort()
         try:
             self._renew()
         except lmdb.MapResizedError:
             self._resident.forget()
-            self._env.set_mapsize(0)  # as large as the writer has made it
+            self._env.set_mapsize(0)  # use the size that the writer has set
             self._renew()
 
     def reopen(self) -> None:
-        """Map the file that has taken the place of this one (`adopt`, in another process)."""
+        """Map the new file after another process has replaced the store with `adopt`."""
         self._epochs_before = self.epoch + 1
         self.close()
         self._env = _open(self.file.parent, True, self._map_bytes_min)
         self._renew()
 
     def forget_dead_readers(self) -> None:
-        """Let the pages be used again that a killed process was reading."""
+        """Clear the reader slots of crashed processes, so that their pages can be reused."""
         self._env.reader_check()
 
     def size_bytes(self) -> int:
-        """Bytes of the file that are in use or were."""
+        """Return the size of the pages that are or have been in use."""
         return (int(self._env.info()["last_pgno"]) + 1) * self._page_bytes
 
     def snapshot(self) -> Snapshot:
-        """Hold this moment, to be copied on another thread. One at a time: meanwhile no page is used again."""
+        """Pin the current state so that another thread can copy it.
+
+        Only one snapshot may exist at a time. No page is reused until it is released.
+        """
         pages = int(self._env.info()["last_pgno"]) + 1
         self._snapshot = Snapshot(self.file, self._env.begin(), self._page_bytes, pages)
         return self._snapshot
 
     def trim(self) -> float:
-        """Let go of some mapped pages if many are resident; after how many seconds to do it again."""
+        """Release some mapped pages if too many are resident, and return the seconds until the next call."""
         return self._resident.enforce()
 
     def moment(self) -> "Moment":
-        """Hold this moment, to be read while the store changes, on any one thread; meanwhile no page is used again."""
+        """Return a point-in-time view for any one thread to read. No page is reused until it is closed."""
         moment = Moment(self._env.begin(), self._moments.discard)
         self._moments.add(moment)
         return moment
@@ -224,10 +228,10 @@ class LMDBBackend:
             moment.close()
 
     def adopt(self, file: Path) -> Path:
-        """Take a synced file of another store, on the same file system, in the place of this store's, durably.
+        """Durably replace this store's file with the synced file of another store on the same file system.
 
-        What was there is kept under the name returned, if the file system can: to free it takes the disk a while, so it
-        is to be deleted where nobody waits.
+        If the file system supports hard links, the old file is kept at the returned path. Freeing it is slow, so the
+        caller should delete it in the background.
         """
         retired = self.file.with_name(f"{_RETIRED}{self.epoch}")
         with suppress(OSError):
@@ -237,7 +241,8 @@ class LMDBBackend:
             self._snapshot.lose()
         self._epochs_before = self.epoch + 1
         self.close()
-        # Who still reads the old file keeps its lock file too: a new one must not begin with the old one's last moment.
+        # Readers of the old file keep the old lock file. The new store must not start from the old one's last
+        # transaction.
         self.file.with_name(LOCK_FILE).unlink(missing_ok=True)
         file.rename(self.file)
         sync_folder(self.file.parent)
@@ -246,7 +251,7 @@ class LMDBBackend:
         return retired
 
     def sync(self) -> None:
-        """Force everything applied so far to the disk."""
+        """Flush all applied changes to disk."""
         self._env.sync(True)
 
     def close(self) -> None:
@@ -267,7 +272,7 @@ def _change(changes: Sequence[Change], writer: Any) -> None:
 
 
 def _append(records: Sequence[tuple[bytes, bytes]], writer: Any) -> None:
-    """Raises ValueError for records that are not in order."""
+    """Append records. Raises ValueError if they are not in key order."""
     try:
         _, added = writer.cursor().putmulti(records, append=True)
     except lmdb.KeyExistsError as error:
@@ -277,20 +282,20 @@ def _append(records: Sequence[tuple[bytes, bytes]], writer: Any) -> None:
 
 
 class Moment:
-    """All keys and records as they were when it was made.
+    """A point-in-time view of all keys and records.
 
-    `items` may be read on another thread than the store's, one reader at a time; `close` is called on the store's
-    thread and waits for the few records that are just being read.
+    `items` may run on a thread other than the store's, with one reader at a time. `close` is called on the store's
+    thread and waits for the batch that is being read.
     """
 
     def __init__(self, transaction: Any, forget: Callable[["Moment"], None]) -> None:
         self._transaction: Any = transaction
         self._forget = forget
-        # A cursor whose transaction ends while it is on its way through the tree would follow pages that are gone.
+        # If the transaction were aborted during a cursor operation, the cursor would follow freed pages.
         self._reading = Lock()
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
-        """All of them, in the order of the keys. Raises StoreDamaged if the moment has ended."""
+        """Iterate over all (key, record) pairs in key order. Raises StoreDamaged if the view has been closed."""
         with self._reading:
             cursor = self._required().cursor()
             is_found = cursor.first()
@@ -312,7 +317,7 @@ class Moment:
         return self._transaction
 
     def close(self) -> None:
-        """Let the store use its pages again. Idempotent."""
+        """Allow the store to reuse the pinned pages. Idempotent."""
         with self._reading:
             transaction, self._transaction = self._transaction, None
             if transaction is not None:
@@ -335,7 +340,7 @@ def _open(folder: Path, read_only: bool, map_bytes_min: int, *, is_durable: bool
             mode=0o600,
             sync=is_durable,
             metasync=is_durable,
-            readahead=False,  # a page read at random should bring in one page, not the neighbourhood
+            readahead=False,  # a random read should load one page, not its neighbors
             meminit=True,  # freed heap never reaches the file
             max_dbs=0,
             max_readers=512,

@@ -1,8 +1,7 @@
-"""Copies of an LMDB store, made while it is written, without touching its map.
+"""Copy a live LMDB store without touching its memory map.
 
-LMDB's own copy reads through the map and so makes the whole store resident. Here the two meta pages are read while no
-writer is active and the rest is copied by the kernel, file to file, while a read transaction keeps its pages from
-being used again.
+LMDB's own copy reads through the map, which makes the entire store resident. This module reads the two meta pages while
+no writer is active. The kernel copies the rest from file to file, while a read transaction prevents page reuse.
 """
 
 import errno
@@ -12,14 +11,14 @@ from pathlib import Path
 from typing import Any, Final
 
 META_PAGES: Final = 2
-# Syncs of the journal wait for what is being written of a copy. Beside pieces of 8 MiB they took 12 ms in the middle,
-# beside pieces of 1 MiB 2 ms, and alone 0.2; the copy takes half as long again.
+# Journal syncs wait for the chunk that is being written. Their median latency was 12 ms with 8 MiB chunks, 2 ms with 1
+# MiB chunks, and 0.2 ms without a copy. The smaller chunks make the copy take 50 % longer.
 _CHUNK_BYTES: Final = 1 << 20
 _NOT_OFFERED: Final = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 
 
 class Snapshot:
-    """One moment of a store. Make and `release` it on the store's thread; `copy_to` may run on any other."""
+    """A pinned state of a store. Create and `release` it on the store's thread; `copy_to` may run on any thread."""
 
     def __init__(self, file: Path, transaction: Any, page_bytes: int, pages: int) -> None:
         self._transaction = transaction
@@ -29,9 +28,9 @@ class Snapshot:
         self._is_lost = False
 
     def copy_to(self, target: Path, is_stopping: Callable[[], bool] = bool) -> bool:
-        """Write the store to a new file and sync it; False if it was lost or told to stop midway.
+        """Write the store to a new file and sync it. Return False if the snapshot was invalidated or stopped.
 
-        Each piece is synced on its own, so that the disk is never busy for long with it.
+        Each chunk is synced separately, so that the copy never occupies the disk for long.
         """
         file = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         try:
@@ -43,7 +42,7 @@ class Snapshot:
                 copied = copy_range(self._source, file, at, min(_CHUNK_BYTES, self._size - at))
                 os.fdatasync(file)
                 if copied == 0:
-                    break  # pages at the end that were never written
+                    break  # trailing pages that were never written
                 at += copied
             os.pwrite(file, self._metas, 0)
             os.fsync(file)
@@ -52,18 +51,18 @@ class Snapshot:
         return not self._is_lost
 
     def lose(self) -> None:
-        """Say that the pages are no longer kept, before they are used again. What is being copied is worthless."""
+        """Invalidate the snapshot and any copy in progress. Call this before its pages are reused."""
         self._is_lost = True
 
     def release(self) -> None:
-        """Let the store use its pages again."""
+        """Allow the store to reuse the pinned pages."""
         self._is_lost = True
         self._transaction.abort()
         os.close(self._source)
 
 
 def copy_range(source: int, target: int, at: int, count: int) -> int:
-    """Copy bytes at the same offset of two files, in the kernel where it can; how many, 0 at the end."""
+    """Copy bytes between two files at the same offset, in the kernel if possible. Return the count, 0 at EOF."""
     if hasattr(os, "copy_file_range"):  # Python builds that target an old glibc, such as conda-forge's, lack it
         try:
             return os.copy_file_range(source, target, count, at, at)
@@ -74,7 +73,7 @@ def copy_range(source: int, target: int, at: int, count: int) -> int:
 
 
 def copy_file(source: Path, target: Path) -> None:
-    """Copy a whole file into a new one and sync it."""
+    """Copy a file to a new file and sync the copy."""
     reading = os.open(source, os.O_RDONLY | os.O_CLOEXEC)
     writing = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:

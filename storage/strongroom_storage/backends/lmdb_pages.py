@@ -1,7 +1,8 @@
-"""Whether the file of an LMDB store has every page that is in use.
+"""Check that the file of an LMDB store contains every page that is in use.
 
-It may end before its last page, for LMDB does not write what one transaction took and gave back, as when it deletes
-many keys. Such pages are free; which ones are LMDB keeps in a tree of its own and does not tell, so that is read here.
+A valid file can be shorter than its last page number implies, because LMDB does not write pages that one transaction
+both allocated and freed, as in a bulk delete. Such pages are on the free list. LMDB has no API for that list, so this
+module parses its tree.
 """
 
 from pathlib import Path
@@ -18,11 +19,14 @@ _PAGE: Final = Struct("<10xHH2x")  # flags, end of the list of nodes
 _NODE: Final = Struct("<HHHH")  # size or page (low, middle), flags or page (high), size of the key
 _NUMBER: Final = Struct("<Q")
 _IS_BRANCH: Final = 1
-_IS_APART: Final = 1  # the value has pages of its own
+_IS_APART: Final = 1  # the value is stored in overflow pages
 
 
 def require_whole(file: Path, page_bytes: int, pages: int) -> None:
-    """Raise StoreDamaged if a page in use is missing: the map would end in a bus error. A reader holds the moment."""
+    """Raise StoreDamaged if a page in use is missing, since reading it would cause a bus error.
+
+    The caller must hold a read transaction.
+    """
     written = file.stat().st_size // page_bytes
     if written >= pages:
         return
@@ -37,7 +41,7 @@ def require_whole(file: Path, page_bytes: int, pages: int) -> None:
 
 
 def _free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
-    """The free pages from the number `first` on. Raises struct.error."""
+    """Return the free page numbers from `first` on. Raises struct.error."""
 
     def read(number: int, size: int = page_bytes) -> bytes:
         file.seek(number * page_bytes)

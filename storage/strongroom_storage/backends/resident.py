@@ -1,8 +1,8 @@
-"""Keeps the part of a memory map that counts as resident small.
+"""Limit the resident size of a memory map.
 
-Reading a mapped store makes its pages count as this process's memory, 64 KiB around each touched page, until a store
-of any size is "resident". Letting go of the mapping costs nothing but a minor fault for what is read again: the pages
-stay in the kernel's cache, which gives them up under pressure as it likes.
+Reading a mapped store adds its pages to the process's RSS, 64 KiB around each touched page, until the entire store is
+resident. Releasing pages costs only a minor fault on the next read: they stay in the page cache, which the kernel
+evicts under memory pressure.
 """
 
 import ctypes
@@ -18,16 +18,16 @@ _MAPS: Final = Path("/proc/self/maps")
 # With 70 MB of interpreter, libraries and caches this keeps a process below 250 MB.
 RESIDENT_BYTES_MAX: Final = 144 << 20
 
-# Letting go of everything at once takes 10 ms, in which no request is answered.
+# Releasing the entire map at once would block requests for 10 ms.
 _PARTS: Final = 64
 LOOK_SECONDS: Final = 0.25
-"""How often to look while little is resident: at 5,000 random reads a second, 64 KiB each, that lets in 80 MB more."""
+"""Poll interval while below the limit. At 5,000 random reads a second, 64 KiB each, RSS grows 80 MB per interval."""
 PART_SECONDS: Final = 0.004
-"""After how long the next part follows."""
+"""Delay before the next part of the map is released."""
 
 
 class ResidentLimit:
-    """Watches one shared, read-only mapping of a file. Harmless where the kernel does not tell."""
+    """A limit on the RSS of one shared, read-only file mapping. Does nothing if /proc lacks the information."""
 
     def __init__(self, file: Path, resident_bytes_max: int = RESIDENT_BYTES_MAX) -> None:
         self._file = file
@@ -38,14 +38,14 @@ class ResidentLimit:
         self._madvise.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
 
     def forget(self) -> None:
-        """To be called before the file is mapped elsewhere or not at all: something else may have its place then."""
+        """Drop the cached address. Call this before remapping or unmapping, because the range may be reused."""
         self._mapping = None
 
     def enforce(self) -> float:
-        """Let go of the next part of the mapping if file pages take more than the limit; when to call it again."""
+        """Release the next part of the map if file pages exceed the limit. Return the seconds until the next call."""
         try:
             pages = int(_STATM.read_bytes().split()[2])
-            size = self._file.stat().st_size  # nothing is let go of a file that somebody has moved away
+            size = self._file.stat().st_size  # release nothing if the file has been moved
         except (OSError, ValueError, IndexError):
             return LOOK_SECONDS
         if pages * _PAGE_BYTES <= self._resident_bytes_max:
@@ -62,9 +62,9 @@ class ResidentLimit:
 
 
 def find_mapping(file: Path) -> tuple[int, int] | None:
-    """Address and length of the read-only, shared mapping of a file in this process, or None.
+    """Return the address and length of this process's read-only, shared mapping of a file, or None.
 
-    Only such a mapping may be let go: a private or writable one could hold what the file does not.
+    Only such a mapping is safe to release: a private or writable one could hold data that is not in the file.
     """
     try:
         status = file.stat()

@@ -23,11 +23,11 @@ _FRAMED_AT: Final = BODY_AT + frame.HEADER.size
 
 
 class Barrier:
-    """Everything above sees plaintext, everything below ciphertext. `is_sealed` while the keyring is not in memory.
+    """The encryption layer between plaintext above and ciphertext below. It is sealed while it has no keyring.
 
-    `keys` are those in memory, `keyring` is the stored one and changes them. `clock` gives seconds since the epoch; it
-    dates key terms only. `all_read` says whether every node that shares the store can read records of a format.
-    Belongs to the event loop's thread.
+    `keys` holds the keys in memory; `keyring` manages the stored keyring. `clock` returns Unix time and is used only to
+    timestamp key terms. `all_read` reports whether every node that shares the store can read a record format. Use the
+    barrier only on the event loop's thread.
     """
 
     def __init__(
@@ -49,9 +49,9 @@ class Barrier:
         self._generations: dict[str, tuple[int, int]] = {}
         self._transactions = 0
         self._unsettled = 0
-        self._is_blind = False  # sealed while writes were in flight: their plaintext is forgotten, wait for them
+        self._is_blind = False  # sealing dropped the plaintext of in-flight writes; wait until they complete
 
-    # Open and sealed
+    # Sealing and unsealing
 
     def require_unsealed(self) -> None:
         """Raise BarrierSealed if sealed."""
@@ -59,12 +59,12 @@ class Barrier:
             raise BarrierSealed("the barrier is sealed")
 
     def unseal(self, root_key: bytes) -> None:
-        """Load the keyring. Raises RootKeyInvalid for a wrong key; opening an open barrier checks the key only."""
+        """Load the keyring. Raises RootKeyInvalid for a wrong key. If already unsealed, only verify the key."""
         self.keys.load(root_key)
         self.is_sealed = False
 
     def seal(self) -> None:
-        """Forget all keys and everything decrypted. What is already queued goes on, encrypted as it is."""
+        """Wipe all keys and drop all decrypted data. Queued writes are already encrypted and still complete."""
         self.is_sealed = True
         self.keys.wipe()
         self.checked.clear()
@@ -72,10 +72,10 @@ class Barrier:
         self._is_blind = self._unsettled > 0
 
     def replaced(self) -> None:
-        """The whole store was replaced: forget all that was read from the one before, and take up the keys of this one.
+        """Clear all caches and load the new keyring after the entire store was replaced.
 
-        Records may have the index that others had in the store before, so nothing decoded may stay. Raises
-        RootKeyInvalid if the keys cannot be opened with what this node has: then it is to be sealed.
+        New records may reuse the indexes of old ones, so no decoded object may remain. Raises RootKeyInvalid if this
+        node cannot decrypt the new keyring; the caller must then seal the node.
         """
         self.checked.clear()
         self.in_flight.clear()
@@ -85,7 +85,7 @@ class Barrier:
     # Records that are readable while sealed
 
     def get_plain(self, path: str) -> bytes | None:
-        """A record that was written by `put_plain`. Raises FrameInvalid for one of another kind."""
+        """Return a record written by `put_plain`, or None. Raises FrameInvalid for a record of another kind."""
         record = self.backend.get(plain_key(path))
         if record is None:
             return None
@@ -94,21 +94,21 @@ class Barrier:
         return record[BODY_AT:]
 
     async def put_plain(self, records: Mapping[str, bytes | None]) -> int:
-        """Write unencrypted records, all or none; None deletes. Only for what must be read while sealed.
+        """Write unencrypted records atomically; None deletes. Use this only for data that is read while sealed.
 
         Raises KeyInvalid for a path outside of core/seal..., core/recovery... and core/hsm/...
         """
         self._log.admit()
         return await self._log.submit(plain_operations(records))
 
-    # What views and transactions use
+    # Interface for views and transactions
 
     def view(self, prefix: str) -> StorageView:
-        """The keys below a prefix, which ends with a slash."""
+        """Return a view of the keys under a prefix, which must end with a slash."""
         return StorageView(self, prefix)
 
     def generation(self, name: str) -> int:
-        """How often the records of a path class ("policy", "mounts", ...) have changed."""
+        """Return the change counter of a path class ("policy", "mounts", ...)."""
         epoch = self.backend.epoch
         known = self._generations.get(name)
         if known is not None and known[0] == epoch:
@@ -119,7 +119,7 @@ class Barrier:
         return generation
 
     def read(self, key: bytes) -> bytes | None:
-        """The value under a stored key, or None. Raises BarrierSealed or FrameInvalid."""
+        """Return the decrypted value of a storage key, or None. Raises BarrierSealed or FrameInvalid."""
         record = self.backend.get(key)
         if record is None:
             self.require_unsealed()
@@ -134,7 +134,7 @@ class Barrier:
         return frame.open_frame(aead, key, record, BODY_AT)
 
     def _unopened(self, record: bytes) -> BarrierSealed | FrameInvalid | KeyTermUnknown | NotActive:
-        """Why there is no key for a record."""
+        """Return the error that explains why no key matches a record."""
         if self.is_sealed:
             return BarrierSealed("the barrier is sealed")
         if self.keys.is_behind:
@@ -152,9 +152,9 @@ class Barrier:
         self._log.admit()
 
     def submit(self, writes: Mapping[bytes, bytes | None], decoded: Sequence[Decoded] = ()) -> Ticket:
-        """Encrypt and queue one transaction. Raises BarrierSealed or KeyTermExhausted, and then nothing is queued.
+        """Encrypt and queue one transaction. Raises BarrierSealed or KeyTermExhausted without queuing anything.
 
-        What is already `decoded` of it need not be decoded again once it is applied.
+        The objects in `decoded` update the cache once the transaction is applied, which saves decoding them again.
         """
         seal_record = self.keys.seal_record
         if seal_record is None:
@@ -173,7 +173,7 @@ class Barrier:
 
     def _settle(self, committed: Ticket, keys: list[bytes], writer: int, decoded: Sequence[Decoded]) -> None:
         for path, value, decode, found in decoded:
-            # A later write of the same command has the same index: only what nobody has laid over is what is stored.
+            # A later write in the same command has the same index, so cache the value only if it was not overwritten.
             if committed.error is None and self.in_flight.values.get(path.encode()) is value:
                 self.checked.renew(path, committed.result(), decode, found)
         self.in_flight.settle(keys, writer)

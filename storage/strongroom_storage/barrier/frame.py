@@ -1,6 +1,6 @@
 """The format of an encrypted value: key term (4 bytes, big-endian) | version (1) | nonce (12) | ciphertext | tag (16).
 
-The path is authenticated and not stored: an entry moved to another path does not open.
+The path is authenticated but not stored, so an entry that is moved to another path fails to decrypt.
 """
 
 from struct import Struct
@@ -17,13 +17,13 @@ OVERHEAD_BYTES: Final = HEADER.size + NONCE_BYTES + TAG_BYTES
 def seal_frame(key: AEAD, term: int, path: bytes, plaintext: bytes) -> bytes:
     """Encrypt one entry with the key of a term. Raises KeyTermExhausted after 2**32 frames under one key.
 
-    `Keys.seal_record` makes the same bytes itself, with the header packed once: change both together.
+    `Keys.seal_record` builds the same bytes with a precomputed header: change both together.
     """
     return HEADER.pack(term, VERSION) + key.seal(plaintext, path)
 
 
 def frame_term(record: bytes, at: int = 0) -> int:
-    """The key term of the frame found from offset `at`. Raises FrameInvalid."""
+    """Return the key term of the frame at offset `at`. Raises FrameInvalid."""
     if len(record) < at + OVERHEAD_BYTES:
         raise FrameInvalid("a frame is cut short")
     term, version = HEADER.unpack_from(record, at)
@@ -33,8 +33,8 @@ def frame_term(record: bytes, at: int = 0) -> int:
 
 
 def open_frame(key: AEAD, path: bytes, record: bytes, at: int = 0) -> bytes:
-    """Decrypt the frame found from offset `at`. Raises FrameInvalid unless every bit and the path are as sealed.
+    """Decrypt the frame at offset `at`. Raises FrameInvalid if the frame was modified or the path differs.
 
-    The header is not in the associated data: a changed term names another key, a changed version is refused.
+    The header is not associated data: a modified term selects another key, and a modified version is rejected.
     """
     return key.open(record, path, at + HEADER.size)

@@ -12,20 +12,20 @@ VERSION: Final = 1
 
 # Vault's default: 90 % of 2**32, so that lost counts do not carry a term over the limit of AES-GCM.
 OPERATIONS_MAX_DEFAULT: Final = 3_865_470_566
-OPERATIONS_MAX_MIN: Final = 1_000_000  # Vault refuses fewer
-INTERVAL_SECONDS_MIN: Final = 24 * 3600  # Vault refuses shorter, except 0
+OPERATIONS_MAX_MIN: Final = 1_000_000  # Vault's minimum
+INTERVAL_SECONDS_MIN: Final = 24 * 3600  # Vault's minimum, apart from 0
 
 
 @dataclass(frozen=True, slots=True)
 class RotationConfig:
-    """When to rotate without being asked. An interval of 0 seconds means never by time."""
+    """Automatic key rotation settings. An interval of 0 seconds disables time-based rotation."""
 
     operations_max: int = OPERATIONS_MAX_DEFAULT
     interval_seconds: int = 0
     is_enabled: bool = True
 
     def checked(self) -> Self:
-        """This configuration, if it is allowed. Raises ValueError with a text for the operator."""
+        """Validate the configuration and return it. Raises ValueError with a message for the operator."""
         if self.operations_max < OPERATIONS_MAX_MIN or self.operations_max > OPERATIONS_MAX_DEFAULT:
             raise ValueError(f"max_operations must be between {OPERATIONS_MAX_MIN} and {OPERATIONS_MAX_DEFAULT}")
         if self.interval_seconds and self.interval_seconds < INTERVAL_SECONDS_MIN:
@@ -35,7 +35,7 @@ class RotationConfig:
 
 @dataclass(frozen=True, slots=True)
 class KeyTerm:
-    """One key of the keyring. `installed` is in seconds since the epoch; `encryptions` counts earlier sessions too."""
+    """One key of the keyring. `installed` is Unix time; `encryptions` includes those before the last restart."""
 
     term: int
     key: SecretBytes = field(repr=False)
@@ -45,32 +45,32 @@ class KeyTerm:
 
 @dataclass(frozen=True, slots=True)
 class Keyring:
-    """All key terms; the newest seals, every one opens. Immutable: each change gives a new keyring."""
+    """All key terms. The latest encrypts, and all of them decrypt. Immutable: each change returns a new keyring."""
 
     terms: tuple[KeyTerm, ...]
     rotation: RotationConfig = RotationConfig()
 
     @classmethod
     def first(cls, key: bytes, now: float) -> Self:
-        """A keyring of one term."""
+        """Create a keyring with a single term."""
         return cls((KeyTerm(1, SecretBytes(key), now),))
 
     @property
     def active(self) -> KeyTerm:
-        """The term that seals."""
+        """Return the term that is used for encryption."""
         return self.terms[-1]
 
     def rotated(self, key: bytes, now: float) -> Self:
-        """With one more term, which seals from now on."""
+        """Return a copy with a new active term."""
         return replace(self, terms=(*self.terms, KeyTerm(self.active.term + 1, SecretBytes(key), now)))
 
     def counted(self, encryptions: dict[int, int]) -> Self:
-        """With the numbers of encryptions by term brought up to date; they never shrink."""
+        """Return a copy with updated encryption counts per term. Counts never decrease."""
         terms = (replace(t, encryptions=max(t.encryptions, encryptions.get(t.term, 0))) for t in self.terms)
         return replace(self, terms=tuple(terms))
 
     def is_rotation_due(self, encryptions: int, now: float) -> bool:
-        """Whether the active term has sealed enough, or is old enough, to be followed by another."""
+        """Return whether the active term has reached its encryption limit or its maximum age."""
         rotation = self.rotation
         if not rotation.is_enabled:
             return False
@@ -79,14 +79,14 @@ class Keyring:
         return bool(rotation.interval_seconds) and now >= self.active.installed + rotation.interval_seconds
 
     def sealed(self, root_key: bytes, path: bytes) -> bytes:
-        """The keyring encrypted under the root key: format version (1) | nonce | ciphertext | tag."""
+        """Encrypt the keyring with the root key. The layout is: format version (1) | nonce | ciphertext | tag."""
         terms = [[t.term, t.key.reveal(), t.installed, t.encryptions] for t in self.terms]
         rotation = [self.rotation.operations_max, self.rotation.interval_seconds, self.rotation.is_enabled]
         return bytes([VERSION]) + AEAD(root_key).seal(codec.pack({"terms": terms, "rotation": rotation}), path)
 
     @classmethod
     def opened(cls, root_key: bytes, path: bytes, sealed: bytes) -> Self:
-        """The keyring that `sealed` wrote. Raises FrameInvalid for a wrong root key, StoreDamaged for nonsense."""
+        """Decrypt the output of `sealed`. Raises FrameInvalid for a wrong root key, StoreDamaged for corrupt data."""
         if sealed[:1] != bytes([VERSION]):
             raise StoreDamaged(f"the keyring has a format this program does not know; it knows {VERSION}")
         plain = AEAD(root_key).open(sealed, path, 1)

@@ -1,4 +1,4 @@
-"""The keys of an unsealed barrier, in memory: they encrypt and decrypt records, and follow the stored keyring."""
+"""The in-memory keys of an unsealed barrier, which encrypt and decrypt records and track the stored keyring."""
 
 import hmac
 from collections.abc import Callable
@@ -18,22 +18,22 @@ BEHIND: Final = "this node has yet to be handed the present root key"
 
 
 class Keys:
-    """The root key and the keyring that it opens; none while the barrier is sealed.
+    """The root key and the decrypted keyring. Both are absent while the barrier is sealed.
 
-    `generation` counts the changes of the stored keyring.
+    `generation` returns the change counter of the stored keyring.
     """
 
     def __init__(self, backend: Backend, generation: Callable[[], int]) -> None:
         self.keyring: Keyring | None = None
         self.is_behind = False
-        """The stored keyring is under a root key that this node has not been handed: others answer and write."""
+        """True if this node has not received the stored keyring's root key. Other nodes must handle its requests."""
         self.by_term: dict[int, AEAD] = {}
         self.by_start: dict[bytes, AEAD] = {}
-        """By `record_start`, as reading finds them."""
+        """The ciphers by `record_start` prefix, for lookup on reads."""
         self.seal_record: Callable[[bytes, bytes], bytes] | None = None
-        """From a key and a value to a record without its index, under the active term."""
+        """Encrypts a key's value under the active term, and returns the record without its index."""
         self.replacements = 0
-        """How often the whole store was replaced."""
+        """How many times the entire store has been replaced."""
         self._heirs = Heirs()
         self._backend = backend
         self._generation = generation
@@ -41,7 +41,7 @@ class Keys:
         self._root_key = SecretBytes(b"")
 
     def load(self, root_key: bytes) -> None:
-        """Take the stored keyring. Raises RootKeyInvalid for a wrong key; if there are keys already, only checks it."""
+        """Load the stored keyring. Raises RootKeyInvalid for a wrong key. If already loaded, only verify the key."""
         keyring = self._opened(root_key)
         if self.keyring is not None:
             keyring.wipe()
@@ -50,7 +50,7 @@ class Keys:
         self._use(keyring)
 
     def wipe(self) -> None:
-        """Forget all keys."""
+        """Wipe all keys."""
         if self.keyring is not None:
             self.keyring.wipe()
         self._root_key.wipe()
@@ -61,18 +61,18 @@ class Keys:
         self.by_start = {}
         self.seal_record = None
 
-    # Following the store
+    # Tracking the stored keyring
 
     def refresh(self) -> None:
-        """Take up keys that another node has changed; costs next to nothing if none has.
+        """Reload the keyring if another node has changed it. The check is nearly free.
 
-        Raises RootKeyInvalid if they cannot be opened with what this node has: then it is to be sealed.
+        Raises RootKeyInvalid if this node cannot decrypt the keyring; the caller must then seal the node.
         """
         if self.keyring is not None and self._generation() != self._seen_generation:
             self.reload()
 
     def reload(self) -> None:
-        """Take up the stored keyring. Raises RootKeyInvalid if neither the root key nor one handed over opens it."""
+        """Reload the stored keyring. Raises RootKeyInvalid if neither the root key nor a successor decrypts it."""
         self.required()
         try:
             keyring = self._opened(self._root_key.reveal())
@@ -85,24 +85,24 @@ class Keys:
         self._use(keyring)
 
     def replaced(self) -> None:
-        """The whole store was replaced: take up its keyring. Raises RootKeyInvalid as `reload` does."""
+        """Reload the keyring after the entire store was replaced. Raises RootKeyInvalid as `reload` does."""
         self.replacements += 1
         if self.keyring is None:
             return
         try:
             self.reload()
         except RootKeyInvalid:
-            self.by_start = {}  # a term may be another key here
+            self.by_start = {}  # the new store may use other keys for the same terms
             raise
 
     def expect(self, root_key: bytes) -> None:
-        """Keep a root key for when the stored keyring is under it."""
+        """Remember a root key that the stored keyring is about to be encrypted with."""
         self._heirs.add(root_key)
 
     # The root key
 
     def root_key(self) -> bytes:
-        """The root key, for the seal that wraps it anew. Raises BarrierSealed, or NotActive if it is an old one."""
+        """Return the root key, for a seal to rewrap. Raises BarrierSealed, or NotActive if the key is stale."""
         self.required()
         self.require_present()
         return self._root_key.reveal()
@@ -113,16 +113,16 @@ class Keys:
         return hmac.compare_digest(self._root_key.reveal(), root_key)
 
     def successor(self, root_key: bytes | None = None) -> bytes:
-        """The root key, or the next one, for other members that are unsealed: to be sent to them, and never stored.
+        """Encrypt the current or next root key for other unsealed members. Send the result, but never store it.
 
-        Raises BarrierSealed, or NotActive if this node waits for it itself.
+        Raises BarrierSealed, or NotActive if this node is itself waiting for the root key.
         """
         return seal_successor(self.by_term, self.root_key() if root_key is None else root_key)
 
     def inherit(self, successor: bytes) -> None:
-        """Take what another member's `successor` gave, for now or for when its keyring comes.
+        """Accept the output of another member's `successor`, for use now or when its keyring is replicated.
 
-        Raises BarrierSealed, or RootKeyInvalid if that member has none of this node's keys.
+        Raises BarrierSealed, or RootKeyInvalid if that member shares no key term with this node.
         """
         self.required()
         self._heirs.add(open_successor(self.by_term, successor))
@@ -133,22 +133,22 @@ class Keys:
     # The keyring
 
     def required(self) -> Keyring:
-        """The keyring. Raises BarrierSealed."""
+        """Return the keyring. Raises BarrierSealed."""
         if self.keyring is None:
             raise BarrierSealed("the barrier is sealed")
         return self.keyring
 
     def require_present(self) -> None:
-        """Raise NotActive if the keys are old ones: what they encrypt, the next keyring may not decrypt."""
+        """Raise NotActive if the keys are stale, because the next keyring might not decrypt what they encrypt."""
         if self.is_behind:
             raise NotActive(BEHIND)
 
     def counts(self) -> dict[int, int]:
-        """How many records each term has encrypted."""
+        """Return the number of records that each term has encrypted."""
         return {term: aead.sealed for term, aead in self.by_term.items()}
 
     def _opened(self, root_key: bytes) -> Keyring:
-        """The stored keyring. Raises RootKeyInvalid."""
+        """Read and decrypt the stored keyring. Raises RootKeyInvalid."""
         record = self._backend.get(KEYRING_KEY)
         if record is None:
             raise BarrierUninitialized("the barrier is not initialized")
@@ -162,7 +162,7 @@ class Keys:
             raise RootKeyInvalid("the root key does not open the keyring") from error
 
     def _inherited(self) -> tuple[bytes, Keyring]:
-        """The stored keyring and its root key, which is another one than before."""
+        """Return the successor root key that decrypts the stored keyring, together with that keyring."""
         for root_key in self._heirs.candidates(self.by_term, self._backend.get(SUCCESSOR_KEY)):
             try:
                 return root_key, self._opened(root_key)
@@ -184,11 +184,11 @@ class Keys:
         self.seal_record = lambda key, value: start + seal(value, key)
 
     def _known(self, keyring: Keyring) -> dict[int, AEAD]:
-        """The keys in use that a keyring has too: after a restored snapshot a term may be of another key."""
+        """Return the ciphers whose keys are unchanged in `keyring`. A snapshot restore can change a term's key."""
         before = {} if self.keyring is None else {term.term: term.key for term in self.keyring.terms}
         return {term.term: self.by_term[term.term] for term in keyring.terms if before.get(term.term) == term.key}
 
 
 def record_start(term: int) -> bytes:
-    """The first bytes of a record under a key term, behind its index: kind, term and version."""
+    """Return the bytes that follow the index in a record of a key term: kind, term and version."""
     return bytes([FLAGS_BARRIER]) + frame.HEADER.pack(term, frame.VERSION)

@@ -1,4 +1,4 @@
-"""Records that are readable while sealed: how the seal opens, and the keys that it wrapped."""
+"""Records that are readable while sealed: the seal configuration and the keys that the seal has wrapped."""
 
 from collections.abc import Mapping
 
@@ -7,6 +7,6 @@ from strongroom_storage.log import Operation
 
 
 def plain_operations(records: Mapping[str, bytes | None]) -> list[Operation]:
-    """What writes them; None deletes. Raises KeyInvalid for a path that is not for them."""
+    """Return the operations that write plain records; None deletes. Raises KeyInvalid for a disallowed path."""
     flags = bytes([FLAGS_PLAIN])
     return [(plain_key(path), None if body is None else flags + body) for path, body in records.items()]

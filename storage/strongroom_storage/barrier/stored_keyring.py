@@ -1,4 +1,4 @@
-"""The keyring in the store, and every change of it: the first keys, rotation, another root key."""
+"""The stored keyring and the operations that change it: initialization, rotation and rekeying."""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -17,13 +17,13 @@ from strongroom_storage.entry import FLAGS_ROOT, KEYRING_KEY, value_key
 from strongroom_storage.errors import BarrierInitialized, CommitUnknown, RootKeyInvalid
 from strongroom_storage.log import Operation, WriteLog
 
-# A killed process forgets at most this many encryptions: one ten-thousandth of a percent of what a term may do.
+# A crash loses about this many encryptions from the count: less than 0.002 % of a term's limit.
 _COUNT_STEP: Final = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
 class KeyStatus:
-    """The public facts about the active key term. `installed` is in seconds since the epoch."""
+    """The non-secret status of the active key term. `installed` is Unix time."""
 
     term: int
     installed: float
@@ -31,9 +31,9 @@ class KeyStatus:
 
 
 class StoredKeyring:
-    """One change at a time. What is stored is in use on this node when a change returns.
+    """Serializes changes to the stored keyring. When a change returns, this node already uses the new keyring.
 
-    `clock` gives seconds since the epoch; it dates key terms only.
+    `clock` returns Unix time and is used only to timestamp key terms.
     """
 
     def __init__(
@@ -53,11 +53,11 @@ class StoredKeyring:
 
     @property
     def is_initialized(self) -> bool:
-        """Whether there is one."""
+        """Return whether a keyring is stored."""
         return self._backend.get(KEYRING_KEY) is not None
 
     async def initialize(self, root_key: bytes, plain: Mapping[str, bytes] | None = None) -> None:
-        """Make and store the first keyring, and `plain` records in the same commit. Leaves the barrier sealed."""
+        """Create the first keyring and store it in one commit with the `plain` records. The barrier stays sealed."""
         async with self._lock:
             if self.is_initialized:
                 raise BarrierInitialized("the barrier is initialized already")
@@ -66,22 +66,22 @@ class StoredKeyring:
             keyring.wipe()
 
     def status(self) -> KeyStatus:
-        """The active key term. Raises BarrierSealed."""
+        """Return the status of the active key term. Raises BarrierSealed."""
         active = self._keys.required().active
         return KeyStatus(active.term, active.installed, self._keys.by_term[active.term].sealed)
 
     @property
     def rotation(self) -> RotationConfig:
-        """When to rotate without being asked. Raises BarrierSealed."""
+        """Return the automatic rotation settings. Raises BarrierSealed."""
         return self._keys.required().rotation
 
     async def set_rotation(self, rotation: RotationConfig) -> None:
-        """Store another rotation configuration. Raises ValueError for one that is not allowed."""
+        """Store a new rotation configuration. Raises ValueError if it is invalid."""
         async with self._lock:
             await self._replace(replace(self._keys.required(), rotation=rotation.checked()))
 
     async def rotate(self) -> int:
-        """Add a key term, which encrypts from now on; its number. Older terms still decrypt."""
+        """Add a new active key term and return its number. Older terms still decrypt."""
         async with self._lock:
             keyring = self._keys.required().rotated(random_bytes(KEY_BYTES), self._clock())
             await self._replace(keyring)
@@ -93,12 +93,11 @@ class StoredKeyring:
         plain: Mapping[str, bytes] | None = None,
         renewed: Mapping[str, bytes | None] | None = None,
     ) -> None:
-        """Put the keyring under another root key with another key term, and store records in the same commit.
+        """Encrypt the keyring with a new root key, add a key term, and store records in the same commit.
 
-        The term is new because a rotation under the old root key can be read by who had that. `plain` records stay
-        readable while sealed; `renewed` ones are encrypted under the new term. Other members must have been handed the
-        `successor` before. Cancelling it once the write is queued does not undo it: it ends first, and the cancellation
-        follows.
+        The new term is needed because anyone who had the old root key can read the terms stored under it. `plain`
+        records stay readable while sealed; `renewed` records are encrypted under the new term. Other members must
+        already have received the `successor`. Once the write is queued, cancellation is deferred until it completes.
         """
         keys = self._keys
         async with self._lock:
@@ -116,9 +115,9 @@ class StoredKeyring:
             )
 
     async def maintain(self) -> bool:
-        """Rotate if it is due, else store the encryption counts if they grew enough; call it now and then.
+        """Rotate if due, or else persist the encryption counts if they have grown enough.
 
-        Returns whether it rotated.
+        Call this periodically. Returns whether the key was rotated.
         """
         keyring = self._keys.keyring
         if keyring is None or self._keys.is_behind or not self._log.is_active:
@@ -133,21 +132,21 @@ class StoredKeyring:
         return False
 
     async def persist_counts(self) -> None:
-        """Store how many records each term has encrypted; worth doing before a clean stop."""
+        """Store the encryption count of each term. Call this before a clean shutdown."""
         async with self._lock:
             keyring = self._keys.keyring
             if keyring is not None and keyring.counted(self._keys.counts()) != keyring:
                 await self._replace(keyring)
 
     async def _replace(self, keyring: Keyring) -> None:
-        """Store a keyring under the present root key. Call with the lock held."""
+        """Store a keyring under the current root key. Call with the lock held."""
         await self._store(keyring.counted(self._keys.counts()), self._keys.root_key())
 
     async def _store(self, keyring: Keyring, root_key: bytes, more: Sequence[Operation] = ()) -> None:
-        """Store a keyring and other records, then use what is stored. Call with the lock held.
+        """Store a keyring and other records, then load the stored keyring. Call with the lock held.
 
-        Stored and in use must not differ: the next rotation would put the keyring back under the old root key. So a
-        caller that is cancelled still waits for the write, with the lock, and takes it up before it goes.
+        The stored and in-memory keyrings must not diverge, or the next rotation would restore the old root key. A
+        canceled caller therefore keeps the lock, waits for the write and loads the result before it re-raises.
         """
         if len(root_key) != KEY_BYTES:
             raise RootKeyInvalid("the root key has a wrong length")
@@ -165,14 +164,14 @@ class StoredKeyring:
         stored.result()
         if self._keys.replacements != replacements:
             raise CommitUnknown("another store took the place of the one that was written to")
-        with suppress(RootKeyInvalid):  # another node has replaced it already, which whoever follows the store sees too
+        with suppress(RootKeyInvalid):  # another node has rekeyed since; the next refresh detects that too
             self._keys.refresh()
         if cancelled is not None:
             raise cancelled
 
 
 def _encrypted_under(term: KeyTerm, values: Mapping[str, bytes | None]) -> list[Operation]:
-    """Records under a key term that is not in use yet."""
+    """Return the operations that write values under a key term that is not active yet."""
     start, aead = record_start(term.term), AEAD(term.key.reveal())
     keys = {value_key(path): value for path, value in values.items()}
     return [(key, None if value is None else start + aead.seal(value, key)) for key, value in keys.items()]

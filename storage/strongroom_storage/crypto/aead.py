@@ -1,4 +1,4 @@
-"""AES-256-GCM with 96-bit random nonces, counting what each key has sealed."""
+"""AES-256-GCM with 96-bit random nonces and an encryption count per key."""
 
 from typing import Final
 
@@ -12,13 +12,13 @@ KEY_BYTES: Final = 32
 NONCE_BYTES: Final = 12
 TAG_BYTES: Final = 16
 
-# With random 96-bit nonces a key may seal at most 2**32 messages (NIST SP 800-38D, section 8.3): beyond it the chance
-# of a repeated nonce, which gives away the authentication key, passes 2**-32.
+# With random 96-bit nonces a key may encrypt at most 2**32 messages (NIST SP 800-38D, section 8.3). Beyond that, the
+# probability of a repeated nonce, which reveals the authentication key, exceeds 2**-32.
 MESSAGES_MAX: Final = 1 << 32
 
 
 class AEAD:
-    """One key. `sealed` counts the messages sealed with it, as far as known."""
+    """An AES-GCM key. `sealed` is the number of messages that it is known to have encrypted."""
 
     __slots__ = ("_decrypt", "_encrypt", "sealed")
 
@@ -31,7 +31,7 @@ class AEAD:
         self.sealed = sealed
 
     def seal(self, plaintext: bytes, associated: bytes) -> bytes:
-        """Nonce | ciphertext | tag. Raises KeyTermExhausted after 2**32 messages."""
+        """Encrypt and return nonce | ciphertext | tag. Raises KeyTermExhausted after 2**32 messages."""
         if self.sealed >= MESSAGES_MAX:
             raise KeyTermExhausted("the key has sealed 2**32 messages and must be rotated")
         self.sealed += 1
@@ -39,7 +39,7 @@ class AEAD:
         return nonce + self._encrypt(nonce, plaintext, associated)
 
     def open(self, sealed: bytes, associated: bytes, at: int = 0) -> bytes:
-        """The plaintext of what `seal` returned, found from offset `at`. Raises FrameInvalid."""
+        """Decrypt the output of `seal`, starting at offset `at`. Raises FrameInvalid."""
         body = at + NONCE_BYTES
         if len(sealed) < body + TAG_BYTES:
             raise FrameInvalid("a sealed record is cut short")
@@ -49,5 +49,5 @@ class AEAD:
             raise FrameInvalid("a sealed record does not open: it was changed or moved") from None
 
     def __repr__(self) -> str:
-        """Say nothing of the key."""
+        """Return a placeholder that hides the key."""
         return "<AEAD>"

@@ -1,1 +1,1 @@
-"""Seals: their interface, the mathematics of key shares, and the collecting of shares."""
+"""Seals: their interface, Shamir's secret sharing, and the collection of key shares."""

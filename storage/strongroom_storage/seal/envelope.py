@@ -1,7 +1,7 @@
-"""A key encrypted under another key, with the name of that other key beside it.
+"""An envelope that holds an encrypted key and the ID of the key that encrypted it.
 
-Envelope: "SRK" | version (1) | length of the key id (1) | key id | nonce (12) | ciphertext | tag (16).
-All that stands before the nonce is authenticated.
+Layout: "SRK" | version (1) | length of the key id (1) | key id | nonce (12) | ciphertext | tag (16).
+Everything before the nonce is associated data.
 """
 
 from typing import Final
@@ -28,7 +28,7 @@ def seal_envelope(key: bytes, key_id: str, plaintext: bytes) -> bytes:
 
 
 def envelope_key_id(envelope: bytes) -> str:
-    """The id of the key that opens an envelope, as it claims. Raises UnwrapFailed for what is no envelope."""
+    """Return an envelope's key ID, without authenticating it. Raises UnwrapFailed for a malformed envelope."""
     if len(envelope) < _KEY_ID_AT or not envelope.startswith(_MAGIC):
         raise UnwrapFailed("the wrapped key is not in a known form")
     name = envelope[_KEY_ID_AT : _KEY_ID_AT + envelope[_KEY_ID_AT - 1]]
@@ -39,7 +39,7 @@ def envelope_key_id(envelope: bytes) -> str:
 
 
 def open_envelope(key: bytes, envelope: bytes) -> bytes:
-    """The plaintext. Raises UnwrapFailed for another key, and for any changed bit."""
+    """Decrypt an envelope. Raises UnwrapFailed if the key is wrong or the envelope was modified."""
     envelope_key_id(envelope)
     body_at = _KEY_ID_AT + envelope[_KEY_ID_AT - 1]
     try:

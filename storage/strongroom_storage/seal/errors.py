@@ -4,11 +4,11 @@ from strongroom_storage.errors import StorageError
 
 
 class SealError(StorageError):
-    """A seal or a ceremony refused; the message is safe to show and names no secret."""
+    """A seal or a ceremony failed. The message contains no secret and is safe to display."""
 
 
 class PlanInvalid(SealError):
-    """Shares and threshold that no key can be split into."""
+    """The number of shares or the threshold is invalid."""
 
 
 class ShareInvalid(SealError):
@@ -16,19 +16,22 @@ class ShareInvalid(SealError):
 
 
 class CeremonyRefused(SealError):
-    """A step that does not fit the state of its ceremony: wrong nonce, repeated share, nothing under way."""
+    """A step does not match the ceremony's state: a wrong nonce, a repeated share, or no ceremony in progress."""
 
 
 class UnwrapFailed(SealError):
-    """The wrapped key was not made by this seal, or was changed since."""
+    """The wrapped key was not created by this seal, or has been modified."""
 
 
 class SealUnavailable(SealError):
-    """The service or the file behind a seal cannot be reached now; trying again may help."""
+    """The seal's service or file is unreachable; a retry may succeed."""
 
 
 class SealRefused(SealError):
-    """The service behind a seal answers and refuses: rights, a disabled key. It works again once somebody allows it."""
+    """The seal's service denied the request, for example for missing permissions or a disabled key.
+
+    The seal works again once an operator restores access.
+    """
 
 
 class SealConfigInvalid(SealError):

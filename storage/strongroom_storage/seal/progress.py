@@ -1,7 +1,7 @@
-"""Collects key shares: those given so far, and how many are missing.
+"""Track the key shares submitted for unsealing, rekeying and root token generation.
 
-Pure state in a node's memory: no clock, no randomness, no storage. Fresh nonces come in as arguments, and a
-complete set of shares goes out once and is forgotten here at that moment, right or wrong.
+This is pure in-memory state, without a clock, randomness or storage. New nonces are passed as arguments. A complete set
+of shares is returned once and wiped immediately, whether it is valid or not.
 """
 
 import hmac
@@ -17,10 +17,10 @@ NO_NONCE: Final = ""
 
 
 class ShareCollector:
-    """Shares given so far. Prints without them.
+    """The shares submitted so far. The repr omits them.
 
-    Anybody can make up a share, and only a whole set shows that one is wrong. So those that came with a token
-    (`is_vouched`) do not depend on the others: what strangers give cannot keep a set of them from being complete.
+    Anyone can forge a share, and only a complete set reveals a wrong one. Shares submitted with a token (`is_vouched`)
+    are therefore tracked separately, so that unauthenticated clients cannot stop them from forming a complete set.
     """
 
     __slots__ = ("_shares", "_vouched")
@@ -30,25 +30,25 @@ class ShareCollector:
         self._vouched: list[SecretBytes] = []
 
     def __len__(self) -> int:
-        """How many different shares there are."""
+        """Return the number of distinct shares."""
         return len(self._shares) + len(self._vouched)
 
     def has(self, share: bytes) -> bool:
-        """True for a share that was given already. Compares with all of them in constant time."""
+        """Return whether a share was already submitted, comparing it with all shares in constant time."""
         seen = False
         for kept in (*self._shares, *self._vouched):
             seen |= hmac.compare_digest(kept.reveal(), share)
         return seen
 
     def add(self, share: bytes, *, is_vouched: bool = False) -> None:
-        """Keep a share."""
+        """Add a share."""
         (self._vouched if is_vouched else self._shares).append(SecretBytes(share))
 
     def take(self, threshold: int) -> list[bytes] | None:
-        """The set to try once `threshold` shares are there, else None. It is forgotten here.
+        """Remove and return a set of shares once `threshold` is reached; otherwise return None.
 
-        Enough vouched shares are a set alone. Too few are tried together with the others, and stay: if that set is
-        wrong, the others may be to blame.
+        If the vouched shares reach the threshold, they are returned alone. Otherwise they are returned with the others
+        and also retained, because a failure may be caused by the unauthenticated shares.
         """
         if len(self) < threshold:
             return None
@@ -66,24 +66,24 @@ class ShareCollector:
         self._shares, self._vouched = [], []
 
     def __repr__(self) -> str:
-        """The number of shares only."""
+        """Show only the number of shares."""
         return f"<ShareCollector of {len(self)}>"
 
 
 @dataclass(slots=True)
 class UnsealProgress:
-    """Shares towards opening the barrier of one node. The nonce names an attempt; it lives as long as its shares."""
+    """The unseal progress of one node. The nonce identifies an attempt and is cleared along with its shares."""
 
     nonce: str = NO_NONCE
     given: ShareCollector = field(default_factory=ShareCollector)
 
     @property
     def count(self) -> int:
-        """How many different shares have been given."""
+        """Return the number of distinct shares submitted."""
         return len(self.given)
 
     def offer(self, share: bytes, threshold: int, fresh_nonce: str) -> list[bytes] | None:
-        """Take one share; the whole set once `threshold` different ones are there. A repeated share changes nothing."""
+        """Add a share, and return the complete set once `threshold` is reached. A repeated share is ignored."""
         if self.given.has(share):
             return None
         if not self.nonce:
@@ -95,14 +95,14 @@ class UnsealProgress:
         return shares
 
     def reset(self) -> None:
-        """Begin again."""
+        """Discard the shares and the nonce."""
         self.given.forget()
         self.nonce = NO_NONCE
 
 
 @dataclass(frozen=True, slots=True)
 class RekeyOrder:
-    """The plan of a rekey: number of shares, whom they are encrypted for, and whether they are verified."""
+    """The parameters of a rekey: the number of shares, their PGP recipients, and whether verification is required."""
 
     plan: SharePlan
     pgp_keys: tuple[str, ...] = ()
@@ -113,10 +113,10 @@ class RekeyOrder:
 
 @dataclass(slots=True)
 class RekeyProgress:
-    """One rekey: first old shares are collected, then, if so ordered, new shares prove that they arrived.
+    """The state of one rekey: collection of the old shares, then optional verification of the new shares.
 
-    The new key waits here, unwritten, until verification is over. `threshold` is the *old* key's. One that was begun
-    with a token `is_guarded`: without one it is neither ended nor replaced.
+    The new key stays in memory until verification completes. `threshold` refers to the *old* key. A rekey started with
+    a token `is_guarded`: canceling or replacing it also requires a token.
     """
 
     order: RekeyOrder
@@ -129,13 +129,13 @@ class RekeyProgress:
 
     @property
     def is_verifying(self) -> bool:
-        """True once the old shares were right, while the new ones are verified."""
+        """Return whether the old shares were accepted and the new shares await verification."""
         return self._new_key is not None
 
     def offer(
         self, nonce: str, share: bytes, threshold: int, word: str = "generation", *, is_vouched: bool = False
     ) -> list[bytes] | None:
-        """Take one old share; the whole set once `threshold` are there. Raises CeremonyRefused."""
+        """Add an old share, and return the complete set once `threshold` is reached. Raises CeremonyRefused."""
         if self.is_verifying:
             raise CeremonyRefused(
                 "rekey operation already finished; verification must be performed;"
@@ -146,13 +146,13 @@ class RekeyProgress:
         return _collect(self.given, share, threshold, f"{word} operation", is_vouched=is_vouched)
 
     def await_verification(self, new_key: bytes, fresh_nonce: str) -> None:
-        """The old shares were right: hold the new key until its shares are given back."""
+        """Hold the new key until its shares are verified. Call this after the old shares were accepted."""
         self.given.forget()
         self._new_key = SecretBytes(new_key)
         self.verification_nonce = fresh_nonce
 
     def offer_verification(self, nonce: str, share: bytes, *, is_vouched: bool = False) -> list[bytes] | None:
-        """Take one new share; the whole set once the *new* threshold is reached. Raises CeremonyRefused."""
+        """Add a new share, and return the complete set at the *new* threshold. Raises CeremonyRefused."""
         if not self.is_verifying:
             raise CeremonyRefused("no rekey verification in progress")
         if nonce != self.verification_nonce:
@@ -162,17 +162,17 @@ class RekeyProgress:
         return _collect(self.verified, share, self.order.plan.threshold, "verify operation", is_vouched=is_vouched)
 
     def matches(self, key: bytes) -> bool:
-        """True if `key` is the new key that waits for verification; in constant time."""
+        """Compare `key` with the new key that awaits verification, in constant time."""
         return self._new_key is not None and hmac.compare_digest(self._new_key.reveal(), key)
 
     def restart_verification(self, fresh_nonce: str) -> None:
-        """Forget the new shares given so far; the next attempt has another nonce."""
+        """Discard the new shares submitted so far, and use a new nonce for the next attempt."""
         self.verified.forget()
         if self.is_verifying:
             self.verification_nonce = fresh_nonce
 
     def forget(self) -> None:
-        """Wipe everything secret."""
+        """Wipe all shares and the new key."""
         self.given.forget()
         self.verified.forget()
         if self._new_key is not None:
@@ -182,7 +182,7 @@ class RekeyProgress:
 
 @dataclass(slots=True)
 class RootGeneration:
-    """One attempt to make a new root token. Exactly one of `otp` and `pgp_key` is set. `is_guarded`: as a rekey."""
+    """One root token generation. Exactly one of `otp` and `pgp_key` is set. For `is_guarded`, see `RekeyProgress`."""
 
     nonce: str
     otp: str = field(default="", repr=False)
@@ -192,7 +192,7 @@ class RootGeneration:
     is_guarded: bool = False
 
     def offer(self, nonce: str, share: bytes, threshold: int, *, is_vouched: bool = False) -> list[bytes] | None:
-        """Take one share; the whole set once `threshold` are there. Raises CeremonyRefused."""
+        """Add a share, and return the complete set once `threshold` is reached. Raises CeremonyRefused."""
         if nonce != self.nonce:
             raise CeremonyRefused(
                 f'incorrect nonce supplied; nonce for this root generation operation is "{self.nonce}"'
@@ -206,7 +206,7 @@ class RootGeneration:
 
 
 def mask_token(token: str, otp: str) -> bytes:
-    """Token and one-time password, XORed. They must be equally long. Raises CeremonyRefused."""
+    """XOR a token with a one-time password. Raises CeremonyRefused if their lengths differ."""
     plain, mask = token.encode(), otp.encode()
     if len(plain) != len(mask):
         raise CeremonyRefused("OTP string is wrong length")
@@ -214,7 +214,7 @@ def mask_token(token: str, otp: str) -> bytes:
 
 
 def backup_by_fingerprint(fingerprints: Sequence[str], encrypted: Sequence[bytes]) -> dict[str, list[str]]:
-    """Encrypted shares in hexadecimal, by the fingerprint of who can read them; one person may hold several."""
+    """Group hex-encoded encrypted shares by their recipient's fingerprint. A recipient may hold several."""
     backup: dict[str, list[str]] = {}
     for fingerprint, share in zip(fingerprints, encrypted, strict=True):
         backup.setdefault(fingerprint, []).append(share.hex())

@@ -1,4 +1,4 @@
-"""The interface of a seal, which keeps the root key where the store's reader cannot reach it."""
+"""The interface of a seal, which protects the root key from anyone who can read the store."""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -8,7 +8,7 @@ from strongroom_storage.crypto.secret import SecretBytes
 
 @dataclass(frozen=True, slots=True)
 class SealHealth:
-    """The health of a seal, with the reason if it does not answer."""
+    """The health of a seal, with the reason if it is unhealthy."""
 
     is_healthy: bool
     reason: str = ""
@@ -17,40 +17,40 @@ class SealHealth:
 class Seal(Protocol):
     """Wraps and unwraps the root key.
 
-    Built in or from a package through the entry-point group `strongroom.seals`. A seal may be slow or away, so it
-    ends each call itself after some seconds; it never keeps what it unwrapped. Messages of its errors are shown to
-    anybody who asks for the seal status: they name no secret, no address and no key.
+    A seal is built in or comes from the entry-point group `strongroom.seals`. Its service may be slow or unreachable,
+    so the seal must time out each call after a few seconds. It never retains an unwrapped key. Its error messages
+    appear in the unauthenticated seal status and must contain no secret, address or key.
     """
 
     @property
     def kind(self) -> str:
-        """The name of the seal's stanza and of `type` in the seal status: shamir, static, transit, awskms..."""
+        """Return the name of the seal stanza, also `type` in the seal status: shamir, static, transit, awskms..."""
         ...
 
     @property
     def stores_keys(self) -> bool:
-        """Whether it opens by itself. If so operators hold recovery keys; if not they hold the shares of its key."""
+        """Return whether the seal supports auto-unseal. If so, operators hold recovery keys instead of unseal keys."""
         ...
 
     async def wrap(self, key: bytes) -> bytes:
-        """`key` encrypted under the seal's current key. Raises SealUnavailable or SealRefused."""
+        """Encrypt `key` with the seal's current key. Raises SealUnavailable or SealRefused."""
         ...
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
-        """The plaintext of a blob. Raises UnwrapFailed for a foreign or changed one, SealUnavailable or SealRefused."""
+        """Decrypt a blob. Raises UnwrapFailed for a foreign or modified blob, SealUnavailable or SealRefused."""
         ...
 
     def is_current(self, blob: bytes) -> bool:
-        """Whether `blob` is under the seal's current key, as `wrap` or `health` last learned it.
+        """Return whether `blob` is encrypted with the seal's current key, as last seen by `wrap` or `health`.
 
-        If not it should be wrapped again.
+        If it is not, the caller should rewrap it.
         """
         ...
 
     async def health(self) -> SealHealth:
-        """Whether wrapping and unwrapping work now, tried out. Learns which key is the current one."""
+        """Test wrapping and unwrapping, and refresh which key is current."""
         ...
 
     async def run(self) -> None:
-        """Work for the whole life of the node, such as renewing a token. Returns at once if there is none."""
+        """Run background work, such as token renewal, for the node's lifetime. Return at once if there is none."""
         ...

@@ -17,7 +17,7 @@ from typing import Final
 from strongroom_storage.seal.errors import PlanInvalid, ShareInvalid
 
 SHARES_MAX: Final = 255
-"""The most shares: one for each x coordinate but zero, where the secret is."""
+"""The maximum number of shares: one for each nonzero x coordinate. The secret is at x = 0."""
 
 SHARE_OVERHEAD_BYTES: Final = 1
 
@@ -26,7 +26,7 @@ _ORDER_KEY_BYTES: Final = 8
 
 
 def _multiply_lanes(lanes: int, scalar: int, width: int) -> int:
-    """Every lane of `lanes` (`width` bytes) times the public `scalar`."""
+    """Multiply every lane of `lanes` (`width` bytes) by the public `scalar`."""
     ones = int.from_bytes(b"\x01" * width)
     low_bits = ones * 0x7F
     product = 0
@@ -38,12 +38,12 @@ def _multiply_lanes(lanes: int, scalar: int, width: int) -> int:
 
 
 def multiply(left: int, right: int) -> int:
-    """The product of two field elements, 0 <= each <= 255."""
+    """Multiply two field elements, each from 0 to 255."""
     return _multiply_lanes(left, right, 1)
 
 
 def invert(element: int) -> int:
-    """The element whose product with `element` is 1, by Fermat: element^254. Zero gives zero."""
+    """Return the multiplicative inverse, element^254 by Fermat's little theorem. Zero maps to zero."""
     result = 1
     power = element
     for _ in range(7):
@@ -53,20 +53,20 @@ def invert(element: int) -> int:
 
 
 def _coordinates(count: int, entropy: Callable[[int], bytes]) -> list[int]:
-    """Distinct x coordinates out of 1..255, in random order from one draw, so that bad entropy cannot loop."""
+    """Choose distinct random x coordinates from 1..255 with one draw, so that bad entropy cannot cause a loop."""
     keys = entropy(SHARES_MAX * _ORDER_KEY_BYTES)
     order = sorted(range(1, SHARES_MAX + 1), key=lambda x: keys[(x - 1) * _ORDER_KEY_BYTES : x * _ORDER_KEY_BYTES])
     return order[:count]
 
 
 def _weights(coordinates: Sequence[int]) -> list[int]:
-    """Lagrange's weights at zero: for each x the product of other / (other - x). One inversion for each share."""
+    """Compute the Lagrange weights at zero: for each x, the product of other / (other - x). One inversion each."""
     everything = 1
     for x in coordinates:
         everything = multiply(everything, x)
     weights = []
     for x in coordinates:
-        denominator = x  # takes x itself out of the product of everything
+        denominator = x  # cancels x itself from the product of all coordinates
         for other in coordinates:
             if other != x:
                 denominator = multiply(denominator, other ^ x)
@@ -75,10 +75,9 @@ def _weights(coordinates: Sequence[int]) -> list[int]:
 
 
 def split(secret: bytes, shares: int, threshold: int, entropy: Callable[[int], bytes]) -> list[bytes]:
-    """Split `secret` so that any `threshold` of the `shares` open it and fewer say nothing about it.
+    """Split `secret` so that any `threshold` of the `shares` reconstruct it and fewer reveal nothing.
 
-    `entropy(n)` returns n random bytes. Every share is one byte longer than the secret.
-    Raises PlanInvalid.
+    `entropy(n)` returns n random bytes. Every share is one byte longer than the secret. Raises PlanInvalid.
     """
     if not secret:
         raise PlanInvalid("cannot split an empty secret")
@@ -101,9 +100,9 @@ def split(secret: bytes, shares: int, threshold: int, entropy: Callable[[int], b
 
 
 def combine(shares: Sequence[bytes]) -> bytes:
-    """The secret, by Lagrange's formula at zero.
+    """Reconstruct the secret by Lagrange interpolation at zero.
 
-    Shares of another secret, or too few, give *some* bytes: whoever calls must check what came out.
+    Too few shares, or shares of another secret, yield wrong bytes without an error: the caller must verify the result.
     Raises ShareInvalid for shares that cannot come from one split.
     """
     if len(shares) < 2:
@@ -114,7 +113,7 @@ def combine(shares: Sequence[bytes]) -> bytes:
     if any(len(share) != length for share in shares):
         raise ShareInvalid("all parts must be the same length")
     coordinates = [share[-1] for share in shares]
-    if 0 in coordinates:  # such a "share" would be the secret it pretends to lead to
+    if 0 in coordinates:  # a share at x = 0 would dictate the resulting secret
         raise ShareInvalid("part with a zero coordinate detected")
     if len(set(coordinates)) != len(coordinates):
         raise ShareInvalid("duplicate part detected")

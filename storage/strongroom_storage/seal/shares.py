@@ -1,4 +1,4 @@
-"""Splits a key into shares for people, and reads the shares that they type."""
+"""Split a key into shares for operators, and parse the shares that they enter."""
 
 import base64
 import binascii
@@ -11,21 +11,21 @@ from strongroom_storage.seal.errors import PlanInvalid, ShareInvalid
 
 KEY_BYTES: Final = 32
 SHARE_BYTES_MIN: Final = 16
-"""The shortest AES key; what is shorter was mistyped."""
+"""The length of the shortest AES key. A shorter share was mistyped."""
 SHARE_BYTES_MAX: Final = KEY_BYTES + shamir.SHARE_OVERHEAD_BYTES
 _TYPED_CHARACTERS_MAX: Final = 1024
-"""Far above the 66 characters of a share in hexadecimal; no more than this is ever decoded."""
+"""Far above the 66 characters of a hex-encoded share. Longer input is never decoded."""
 
 
 @dataclass(frozen=True, slots=True)
 class SharePlan:
-    """Into how many shares a key is split, and how many of them open it."""
+    """The number of key shares, and the threshold needed to reconstruct the key."""
 
     shares: int
     threshold: int
 
     def check(self) -> None:
-        """Raise PlanInvalid, in Vault's words and order, unless a key can be split like this."""
+        """Raise PlanInvalid if the plan is invalid, with Vault's messages and order of checks."""
         if self.shares < 1:
             raise PlanInvalid("shares must be at least one")
         if self.threshold < 1:
@@ -41,7 +41,7 @@ class SharePlan:
 
 
 def split_key(key: bytes, plan: SharePlan, entropy: Callable[[int], bytes]) -> list[bytes]:
-    """The shares of `key`. A plan of one share hands out the key itself, as Vault does."""
+    """Split `key` into shares. With a single share, return the key itself, as Vault does."""
     plan.check()
     if plan.shares == 1:
         return [bytes(key)]
@@ -49,7 +49,7 @@ def split_key(key: bytes, plan: SharePlan, entropy: Callable[[int], bytes]) -> l
 
 
 def join_key(shares: Sequence[bytes], threshold: int) -> bytes:
-    """The key that `threshold` shares make. Whether it is the right one only its lock can tell.
+    """Reconstruct a key from `threshold` shares. Only decrypting with the key shows whether it is correct.
 
     Raises ShareInvalid.
     """
@@ -59,10 +59,10 @@ def join_key(shares: Sequence[bytes], threshold: int) -> bytes:
 
 
 def decode_share(typed: str) -> bytes:
-    """The bytes of what was typed in hexadecimal or in base64, of any length up to a kilobyte.
+    """Decode a share from up to a kilobyte of hexadecimal or base64.
 
-    Hexadecimal wins where its length makes sense; a base64 text may look like hexadecimal too.
-    Raises ShareInvalid, which never repeats the input.
+    Base64 can look like hexadecimal, so hexadecimal is preferred only if it yields a plausible length. Raises
+    ShareInvalid, whose message never includes the input.
     """
     text = typed.replace("\r", "").replace("\n", "")
     if len(text) > _TYPED_CHARACTERS_MAX:
@@ -80,9 +80,9 @@ def decode_share(typed: str) -> bytes:
 
 
 def check_belongs(share: bytes, threshold: int) -> None:
-    """Raise ShareInvalid for a share whose length those of a key with this threshold have not.
+    """Raise ShareInvalid if a share has the wrong length for a key with this threshold.
 
-    A set is only as good as each of its shares, so such a one must not join the others.
+    One bad share invalidates the entire set, so it must be rejected before it is collected.
     """
     length = KEY_BYTES if threshold == 1 else SHARE_BYTES_MAX
     if len(share) != length:
@@ -93,7 +93,7 @@ def check_belongs(share: bytes, threshold: int) -> None:
 
 
 def check_share(share: bytes) -> None:
-    """Raise ShareInvalid for a length that no share has."""
+    """Raise ShareInvalid if the length is outside the range of valid shares."""
     if len(share) < SHARE_BYTES_MIN:
         raise ShareInvalid(f"key is shorter than minimum {SHARE_BYTES_MIN} bytes")
     if len(share) > SHARE_BYTES_MAX:

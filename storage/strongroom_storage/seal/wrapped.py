@@ -1,10 +1,10 @@
-"""A secret encrypted under a data key, and the data key encrypted by a key service.
+"""Envelope encryption: a secret encrypted with a data key, and the data key encrypted by a KMS.
 
-Envelope: "SRK" | version (2) | length of the key id (1) | key id | length of the wrapped data key (2) | wrapped data
-key | nonce (12) | ciphertext | tag (16). All that stands before the nonce is authenticated.
+Layout: "SRK" | version (2) | length of the key id (1) | key id | length of the wrapped data key (2) | wrapped data key
+| nonce (12) | ciphertext | tag (16). Everything before the nonce is associated data.
 
-The service is shown a random data key, used once, and never the secret: its operators, its logs and whoever breaks
-into it learn nothing without the envelope, and the envelope tells nothing without the service.
+The KMS sees only a random, single-use data key, never the secret. Its operators, its logs and an attacker who
+compromises it learn nothing without the envelope, and the envelope reveals nothing without the KMS.
 """
 
 from dataclasses import dataclass
@@ -27,16 +27,16 @@ _UNKNOWN_FORM: Final = "the wrapped key is not in a known form"
 
 @dataclass(frozen=True, slots=True)
 class WrappedKey:
-    """A data key as its service returned it, and the name of the service's key: its version, if it has versions."""
+    """A data key as wrapped by the KMS, and the ID of the KMS key (its version, if it is versioned)."""
 
     key_id: str
     ciphertext: bytes
 
 
 def seal_wrapped(data_key: bytes, wrapped: WrappedKey, plaintext: bytes) -> bytes:
-    """Encrypt `plaintext` under `data_key`, and put `wrapped` beside it.
+    """Encrypt `plaintext` with `data_key`, and return an envelope that includes `wrapped`.
 
-    Raises SealConfigInvalid for a key id or a wrapped key that is too long.
+    Raises SealConfigInvalid if the key ID or the wrapped key is too long.
     """
     name = wrapped.key_id.encode()
     if len(name) > KEY_ID_BYTES_MAX or len(wrapped.ciphertext) > WRAPPED_KEY_BYTES_MAX:
@@ -46,12 +46,12 @@ def seal_wrapped(data_key: bytes, wrapped: WrappedKey, plaintext: bytes) -> byte
 
 
 def wrapped_key(envelope: bytes) -> WrappedKey:
-    """The part of an envelope that the service must unwrap. Raises UnwrapFailed for anything but an envelope."""
+    """Return the part of an envelope that the KMS must unwrap. Raises UnwrapFailed for a malformed envelope."""
     return _split(envelope)[0]
 
 
 def open_wrapped(data_key: bytes, envelope: bytes) -> bytes:
-    """The plaintext. Raises UnwrapFailed for another data key, and for any changed bit."""
+    """Decrypt an envelope. Raises UnwrapFailed if the data key is wrong or the envelope was modified."""
     _, body_at = _split(envelope)
     if len(data_key) != DATA_KEY_BYTES:
         raise UnwrapFailed("the seal's service returned something that is no data key")
