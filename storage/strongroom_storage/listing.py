@@ -31,11 +31,11 @@ def list_page(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1, ru
     """
     names: list[str] = []
     skip = len(prefix)
-    position = _start(prefix, after)
+    position = _compute_start_position(prefix, after)
     plain = 0
     while len(names) != limit:
         if plain == _RUN_AFTER and run is not None:
-            position = _take_runs(run, prefix, position, names, limit)
+            position = _append_batches(run, prefix, position, names, limit)
             plain = 0
             continue
         key = seek(position)
@@ -53,7 +53,7 @@ def list_page(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1, ru
     return names
 
 
-def _take_runs(run: Run, prefix: bytes, position: bytes, names: list[str], limit: int) -> bytes:
+def _append_batches(run: Run, prefix: bytes, position: bytes, names: list[str], limit: int) -> bytes:
     """Append names from `position` up to a subdirectory, the end or the limit. Return the position to resume at."""
     end = prefix[:-1] + _PAST_FOLDER if prefix else b"\xff"
     following, tail_of, count = run(position), itemgetter(slice(len(prefix), None)), _RUN_KEYS_MIN
@@ -80,7 +80,7 @@ def walk(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1) -> list
     """Return the sorted keys at any depth under `prefix` that follow `after`, relative to the prefix."""
     keys: list[str] = []
     skip = len(prefix)
-    position = prefix + after if after.endswith(b"/") else _start(prefix, after)
+    position = prefix + after if after.endswith(b"/") else _compute_start_position(prefix, after)
     while len(keys) != limit:
         key = seek(position)
         if key is None or not key.startswith(prefix):
@@ -125,7 +125,7 @@ def page_start(prefix: str, path: str, after: str) -> tuple[bytes, bytes]:
     return folder, start
 
 
-def _start(prefix: bytes, after: bytes) -> bytes:
+def _compute_start_position(prefix: bytes, after: bytes) -> bytes:
     """Return the first position that can hold a name greater than `after`."""
     if not after:
         return prefix or _FIRST

@@ -26,12 +26,12 @@ class Ticket:
     def settle(self, index: int) -> None:
         """Resolve the ticket: the write is durable and applied on this node at `index`."""
         self._index = index
-        self._call()
+        self._notify_waiters()
 
     def fail(self, error: BaseException) -> None:
         """Fail the ticket. The error type shows whether the write was rejected or its outcome is unknown."""
         self._error = error
-        self._call()
+        self._notify_waiters()
 
     def on_settled(self, callback: Callable[[], object]) -> None:
         """Run `callback` when the ticket is settled. The callback must not raise or write."""
@@ -61,7 +61,7 @@ class Ticket:
             yield from woken.__await__()
         return self.result()
 
-    def _call(self) -> None:
+    def _notify_waiters(self) -> None:
         self.is_settled = True
         callbacks, self._callbacks = self._callbacks, []
         for callback in callbacks:

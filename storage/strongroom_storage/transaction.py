@@ -96,11 +96,11 @@ class Transaction:
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List names like `StorageView.list_page`, including unapplied writes."""
-        return listing.list_page(self._seek(), *listing.page_start(self._prefix, path, after), limit)
+        return listing.list_page(self._create_seeker(), *listing.page_start(self._prefix, path, after), limit)
 
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List keys like `StorageView.walk`, including unapplied writes."""
-        return listing.walk(self._seek(), *listing.page_start(self._prefix, path, after), limit)
+        return listing.walk(self._create_seeker(), *listing.page_start(self._prefix, path, after), limit)
 
     def unapplied(self, folder: str) -> list[str]:
         """Return the keys under a prefix that this transaction or one in flight has written or deleted."""
@@ -162,7 +162,7 @@ class Transaction:
             raise ValueTooLarge(f"the transaction is larger than {TRANSACTION_BYTES_MAX} bytes")
         work.writes.set(key, value)
 
-    def _seek(self) -> Seek:
+    def _create_seeker(self) -> Seek:
         self._require_open()
         return merged(self._barrier.backend.seeker(), self._work.writes, self._barrier.in_flight)
 

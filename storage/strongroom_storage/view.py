@@ -78,13 +78,13 @@ class StorageView:
                 self._cached[full] = (backend.epoch, entry[1], decode, entry[3])
                 kept: T = entry[3]
                 return kept
-        return self._decode(full, decode)
+        return self._decode_and_cache(full, decode)
 
     def forget(self, path: str) -> None:
         """Evict the cached value of a path that will not be read again."""
         self._cached.pop(self.prefix + path, None)
 
-    def _decode(self, full: str, decode: Callable[[bytes], T]) -> T | None:
+    def _decode_and_cache(self, full: str, decode: Callable[[bytes], T]) -> T | None:
         self._barrier.require_unsealed()
         key = key_bytes(full)
         record = self._backend.get(key)

@@ -67,7 +67,7 @@ class LMDBBackend:
             folder.mkdir(mode=0o700, exist_ok=True)
             if not has_room(folder, _NEW_BYTES):
                 raise StoreFull(f"no space left for {self.file}")
-        self._env = _open(folder, read_only, map_bytes_min, is_durable=is_durable)
+        self._env = _open_environment(folder, read_only, map_bytes_min, is_durable=is_durable)
         if not read_only:
             self.forget_dead_readers()
             for retired in folder.glob(_RETIRED + "*"):
@@ -78,12 +78,12 @@ class LMDBBackend:
         self._map_bytes_min = map_bytes_min
         self._moments: set[Moment] = set()
         self._epochs_before = 0
-        self._renew()
+        self._renew_reader()
         info = self._env.info()
         if info["last_txnid"]:
             require_whole(self.file, self._page_bytes, int(info["last_pgno"]) + 1)
 
-    def _renew(self) -> None:
+    def _renew_reader(self) -> None:
         self._reader: Any = self._env.begin()
         self._read: Get = self._reader.get
         self.epoch: int = self._epochs_before + self._reader.id()
@@ -93,9 +93,9 @@ class LMDBBackend:
         try:
             return self._read(key)
         except lmdb.Error as error:
-            raise self._damage(error) from error
+            raise self._build_damage_error(error) from error
 
-    def _damage(self, error: lmdb.Error) -> StoreDamaged:
+    def _build_damage_error(self, error: lmdb.Error) -> StoreDamaged:
         return StoreDamaged(f"{self.file} cannot be read ({error}): stop the node and move the file away to rebuild it")
 
     def seeker(self) -> Seek:
@@ -107,7 +107,7 @@ class LMDBBackend:
             try:
                 return current() if set_range(key) else None
             except lmdb.Error as error:
-                raise self._damage(error) from error
+                raise self._build_damage_error(error) from error
 
         return seek
 
@@ -130,7 +130,7 @@ class LMDBBackend:
                     found = cursor.iternext(values=values) if cursor.set_range(key) else iter(())
                 return list(islice(found, count))
             except lmdb.Error as error:
-                raise self._damage(error) from error
+                raise self._build_damage_error(error) from error
 
         return following
 
@@ -156,7 +156,7 @@ class LMDBBackend:
             else:
                 return
             finally:
-                self._renew()
+                self._renew_reader()
 
     def _require_space(self, error: lmdb.Error) -> None:
         """Raise StoreFull if a transaction was aborted because the disk is full. The store is then unchanged."""
@@ -183,18 +183,18 @@ class LMDBBackend:
         """Pick up the changes that other processes have applied. Costs about a microsecond."""
         self._reader.abort()
         try:
-            self._renew()
+            self._renew_reader()
         except lmdb.MapResizedError:
             self._resident.forget()
             self._env.set_mapsize(0)  # use the size that the writer has set
-            self._renew()
+            self._renew_reader()
 
     def reopen(self) -> None:
         """Map the new file after another process has replaced the store with `adopt`."""
         self._epochs_before = self.epoch + 1
         self.close()
-        self._env = _open(self.file.parent, True, self._map_bytes_min)
-        self._renew()
+        self._env = _open_environment(self.file.parent, True, self._map_bytes_min)
+        self._renew_reader()
 
     def forget_dead_readers(self) -> None:
         """Clear the reader slots of crashed processes, so that their pages can be reused."""
@@ -246,8 +246,8 @@ class LMDBBackend:
         self.file.with_name(LOCK_FILE).unlink(missing_ok=True)
         file.rename(self.file)
         sync_folder(self.file.parent)
-        self._env = _open(self.file.parent, False, self._map_bytes_min)
-        self._renew()
+        self._env = _open_environment(self.file.parent, False, self._map_bytes_min)
+        self._renew_reader()
         return retired
 
     def sync(self) -> None:
@@ -297,11 +297,11 @@ class Moment:
     def items(self) -> Iterator[tuple[bytes, bytes]]:
         """Iterate over all (key, record) pairs in key order. Raises StoreDamaged if the view has been closed."""
         with self._reading:
-            cursor = self._required().cursor()
+            cursor = self._require_transaction().cursor()
             is_found = cursor.first()
         while is_found:
             with self._reading:
-                self._required()
+                self._require_transaction()
                 found: list[tuple[bytes, bytes]] = []
                 size = 0
                 while is_found and size < _SLICE_BYTES and len(found) < _SLICE_RECORDS:
@@ -311,7 +311,7 @@ class Moment:
                     is_found = cursor.next()
             yield from found
 
-    def _required(self) -> Any:
+    def _require_transaction(self) -> Any:
         if self._transaction is None:
             raise StoreDamaged("this moment of the store is over")
         return self._transaction
@@ -326,7 +326,7 @@ class Moment:
             self._forget(self)
 
 
-def _open(folder: Path, read_only: bool, map_bytes_min: int, *, is_durable: bool = False) -> Any:
+def _open_environment(folder: Path, read_only: bool, map_bytes_min: int, *, is_durable: bool = False) -> Any:
     file = folder / DATA_FILE
     size = file.stat().st_size if file.exists() else 0
     map_bytes = max(map_bytes_min, 1 << (4 * size).bit_length())

@@ -32,7 +32,7 @@ def require_whole(file: Path, page_bytes: int, pages: int) -> None:
         return
     with file.open("rb") as opened:
         try:
-            free = _free_pages(opened, page_bytes, written)
+            free = _read_free_pages(opened, page_bytes, written)
         except (error, OSError, OverflowError):
             free = set()
     written = file.stat().st_size // page_bytes  # another process may have used some of them since
@@ -40,7 +40,7 @@ def require_whole(file: Path, page_bytes: int, pages: int) -> None:
         raise StoreDamaged(f"{file} is cut short: {written} of {pages} pages; move it away to rebuild it")
 
 
-def _free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
+def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
     """Return the free page numbers from `first` on. Raises struct.error."""
 
     def read(number: int, size: int = page_bytes) -> bytes:

@@ -130,10 +130,10 @@ class Barrier:
         """Decrypt a record. Raises BarrierSealed, FrameInvalid or KeyTermUnknown."""
         aead = self.keys.by_start.get(record[FLAGS_AT:_FRAMED_AT])
         if aead is None:
-            raise self._unopened(record)
+            raise self._build_missing_key_error(record)
         return frame.open_frame(aead, key, record, BODY_AT)
 
-    def _unopened(self, record: bytes) -> BarrierSealed | FrameInvalid | KeyTermUnknown | NotActive:
+    def _build_missing_key_error(self, record: bytes) -> BarrierSealed | FrameInvalid | KeyTermUnknown | NotActive:
         """Return the error that explains why no key matches a record."""
         if self.is_sealed:
             return BarrierSealed("the barrier is sealed")
@@ -168,10 +168,10 @@ class Barrier:
         writer = self._transactions
         for key, value in writes.items():
             self.in_flight.set(key, value, writer)
-        committed.on_settled(partial(self._settle, committed, list(writes), writer, decoded))
+        committed.on_settled(partial(self._complete_write, committed, list(writes), writer, decoded))
         return committed
 
-    def _settle(self, committed: Ticket, keys: list[bytes], writer: int, decoded: Sequence[Decoded]) -> None:
+    def _complete_write(self, committed: Ticket, keys: list[bytes], writer: int, decoded: Sequence[Decoded]) -> None:
         for path, value, decode, found in decoded:
             # A later write in the same command has the same index, so cache the value only if it was not overwritten.
             if committed.error is None and self.in_flight.values.get(path.encode()) is value:

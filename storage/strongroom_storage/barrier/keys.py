@@ -42,12 +42,12 @@ class Keys:
 
     def load(self, root_key: bytes) -> None:
         """Load the stored keyring. Raises RootKeyInvalid for a wrong key. If already loaded, only verify the key."""
-        keyring = self._opened(root_key)
+        keyring = self._decrypt_keyring(root_key)
         if self.keyring is not None:
             keyring.wipe()
             return
         self._root_key = SecretBytes(root_key)
-        self._use(keyring)
+        self._install_keyring(keyring)
 
     def wipe(self) -> None:
         """Wipe all keys."""
@@ -75,14 +75,14 @@ class Keys:
         """Reload the stored keyring. Raises RootKeyInvalid if neither the root key nor a successor decrypts it."""
         self.required()
         try:
-            keyring = self._opened(self._root_key.reveal())
+            keyring = self._decrypt_keyring(self._root_key.reveal())
         except RootKeyInvalid:
             self.is_behind = True
-            root_key, keyring = self._inherited()
+            root_key, keyring = self._decrypt_with_successor()
             self._root_key.wipe()
             self._root_key = SecretBytes(root_key)
             self._heirs.adopt(root_key)
-        self._use(keyring)
+        self._install_keyring(keyring)
 
     def replaced(self) -> None:
         """Reload the keyring after the entire store was replaced. Raises RootKeyInvalid as `reload` does."""
@@ -147,7 +147,7 @@ class Keys:
         """Return the number of records that each term has encrypted."""
         return {term: aead.sealed for term, aead in self.by_term.items()}
 
-    def _opened(self, root_key: bytes) -> Keyring:
+    def _decrypt_keyring(self, root_key: bytes) -> Keyring:
         """Read and decrypt the stored keyring. Raises RootKeyInvalid."""
         record = self._backend.get(KEYRING_KEY)
         if record is None:
@@ -161,16 +161,16 @@ class Keys:
         except FrameInvalid as error:
             raise RootKeyInvalid("the root key does not open the keyring") from error
 
-    def _inherited(self) -> tuple[bytes, Keyring]:
+    def _decrypt_with_successor(self) -> tuple[bytes, Keyring]:
         """Return the successor root key that decrypts the stored keyring, together with that keyring."""
         for root_key in self._heirs.candidates(self.by_term, self._backend.get(SUCCESSOR_KEY)):
             try:
-                return root_key, self._opened(root_key)
+                return root_key, self._decrypt_keyring(root_key)
             except RootKeyInvalid:
                 continue
         raise RootKeyInvalid("the root key was replaced, and its successor has not been handed over")
 
-    def _use(self, keyring: Keyring) -> None:
+    def _install_keyring(self, keyring: Keyring) -> None:
         known = self._known(keyring)
         self.by_term = {t.term: known.get(t.term) or AEAD(t.key.reveal(), t.encryptions) for t in keyring.terms}
         for term in keyring.terms:

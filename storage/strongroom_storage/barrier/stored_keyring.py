@@ -62,7 +62,7 @@ class StoredKeyring:
             if self.is_initialized:
                 raise BarrierInitialized("the barrier is initialized already")
             keyring = Keyring.first(random_bytes(KEY_BYTES), self._clock())
-            await self._store(keyring, root_key, plain_operations(plain or {}))
+            await self._store_keyring(keyring, root_key, plain_operations(plain or {}))
             keyring.wipe()
 
     def status(self) -> KeyStatus:
@@ -104,13 +104,13 @@ class StoredKeyring:
             keyring = keys.required().counted(keys.counts()).rotated(random_bytes(KEY_BYTES), self._clock())
             record = None if self._all_read(HANDED_OVER) else successor_record(keys.by_term, root_key)
             keys.expect(root_key)
-            await self._store(
+            await self._store_keyring(
                 keyring,
                 root_key,
                 [
                     *plain_operations(plain or {}),
                     (SUCCESSOR_KEY, record),
-                    *_encrypted_under(keyring.active, renewed or {}),
+                    *_encrypt_records(keyring.active, renewed or {}),
                 ],
             )
 
@@ -140,9 +140,9 @@ class StoredKeyring:
 
     async def _replace(self, keyring: Keyring) -> None:
         """Store a keyring under the current root key. Call with the lock held."""
-        await self._store(keyring.counted(self._keys.counts()), self._keys.root_key())
+        await self._store_keyring(keyring.counted(self._keys.counts()), self._keys.root_key())
 
-    async def _store(self, keyring: Keyring, root_key: bytes, more: Sequence[Operation] = ()) -> None:
+    async def _store_keyring(self, keyring: Keyring, root_key: bytes, more: Sequence[Operation] = ()) -> None:
         """Store a keyring and other records, then load the stored keyring. Call with the lock held.
 
         The stored and in-memory keyrings must not diverge, or the next rotation would restore the old root key. A
@@ -170,7 +170,7 @@ class StoredKeyring:
             raise cancelled
 
 
-def _encrypted_under(term: KeyTerm, values: Mapping[str, bytes | None]) -> list[Operation]:
+def _encrypt_records(term: KeyTerm, values: Mapping[str, bytes | None]) -> list[Operation]:
     """Return the operations that write values under a key term that is not active yet."""
     start, aead = record_start(term.term), AEAD(term.key.reveal())
     keys = {value_key(path): value for path, value in values.items()}

@@ -143,7 +143,7 @@ class RekeyProgress:
             )
         if nonce != self.nonce:
             raise CeremonyRefused(f'incorrect nonce supplied; nonce for this rekey operation is "{self.nonce}"')
-        return _collect(self.given, share, threshold, f"{word} operation", is_vouched=is_vouched)
+        return _collect_share(self.given, share, threshold, f"{word} operation", is_vouched=is_vouched)
 
     def await_verification(self, new_key: bytes, fresh_nonce: str) -> None:
         """Hold the new key until its shares are verified. Call this after the old shares were accepted."""
@@ -159,7 +159,9 @@ class RekeyProgress:
             raise CeremonyRefused(
                 f'incorrect nonce supplied; nonce for this verify operation is "{self.verification_nonce}"'
             )
-        return _collect(self.verified, share, self.order.plan.threshold, "verify operation", is_vouched=is_vouched)
+        return _collect_share(
+            self.verified, share, self.order.plan.threshold, "verify operation", is_vouched=is_vouched
+        )
 
     def matches(self, key: bytes) -> bool:
         """Compare `key` with the new key that awaits verification, in constant time."""
@@ -197,7 +199,7 @@ class RootGeneration:
             raise CeremonyRefused(
                 f'incorrect nonce supplied; nonce for this root generation operation is "{self.nonce}"'
             )
-        return _collect(self.given, share, threshold, "generation operation", is_vouched=is_vouched)
+        return _collect_share(self.given, share, threshold, "generation operation", is_vouched=is_vouched)
 
     def forget(self) -> None:
         """Wipe the shares and drop the one-time password."""
@@ -221,7 +223,7 @@ def backup_by_fingerprint(fingerprints: Sequence[str], encrypted: Sequence[bytes
     return backup
 
 
-def _collect(
+def _collect_share(
     collector: ShareCollector, share: bytes, threshold: int, name: str, *, is_vouched: bool
 ) -> list[bytes] | None:
     if collector.has(share):

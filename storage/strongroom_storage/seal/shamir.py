@@ -52,14 +52,14 @@ def invert(element: int) -> int:
     return result
 
 
-def _coordinates(count: int, entropy: Callable[[int], bytes]) -> list[int]:
+def _choose_coordinates(count: int, entropy: Callable[[int], bytes]) -> list[int]:
     """Choose distinct random x coordinates from 1..255 with one draw, so that bad entropy cannot cause a loop."""
     keys = entropy(SHARES_MAX * _ORDER_KEY_BYTES)
     order = sorted(range(1, SHARES_MAX + 1), key=lambda x: keys[(x - 1) * _ORDER_KEY_BYTES : x * _ORDER_KEY_BYTES])
     return order[:count]
 
 
-def _weights(coordinates: Sequence[int]) -> list[int]:
+def _compute_weights(coordinates: Sequence[int]) -> list[int]:
     """Compute the Lagrange weights at zero: for each x, the product of other / (other - x). One inversion each."""
     everything = 1
     for x in coordinates:
@@ -91,7 +91,7 @@ def split(secret: bytes, shares: int, threshold: int, entropy: Callable[[int], b
     coefficients = [int.from_bytes(entropy(width)) for _ in range(threshold - 1)]
     constant = int.from_bytes(secret)
     made = []
-    for x in _coordinates(shares, entropy):
+    for x in _choose_coordinates(shares, entropy):
         value = 0
         for coefficient in coefficients:
             value = _multiply_lanes(value ^ coefficient, x, width)
@@ -119,6 +119,6 @@ def combine(shares: Sequence[bytes]) -> bytes:
         raise ShareInvalid("duplicate part detected")
     width = length - SHARE_OVERHEAD_BYTES
     secret = 0
-    for share, weight in zip(shares, _weights(coordinates), strict=True):
+    for share, weight in zip(shares, _compute_weights(coordinates), strict=True):
         secret ^= _multiply_lanes(int.from_bytes(share[:width]), weight, width)
     return secret.to_bytes(width)

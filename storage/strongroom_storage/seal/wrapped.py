@@ -47,12 +47,12 @@ def seal_wrapped(data_key: bytes, wrapped: WrappedKey, plaintext: bytes) -> byte
 
 def wrapped_key(envelope: bytes) -> WrappedKey:
     """Return the part of an envelope that the KMS must unwrap. Raises UnwrapFailed for a malformed envelope."""
-    return _split(envelope)[0]
+    return _parse_envelope(envelope)[0]
 
 
 def open_wrapped(data_key: bytes, envelope: bytes) -> bytes:
     """Decrypt an envelope. Raises UnwrapFailed if the data key is wrong or the envelope was modified."""
-    _, body_at = _split(envelope)
+    _, body_at = _parse_envelope(envelope)
     if len(data_key) != DATA_KEY_BYTES:
         raise UnwrapFailed("the seal's service returned something that is no data key")
     try:
@@ -61,7 +61,7 @@ def open_wrapped(data_key: bytes, envelope: bytes) -> bytes:
         raise UnwrapFailed("message authentication failed") from None
 
 
-def _split(envelope: bytes) -> tuple[WrappedKey, int]:
+def _parse_envelope(envelope: bytes) -> tuple[WrappedKey, int]:
     if not envelope.startswith(_MAGIC):
         raise UnwrapFailed(_UNKNOWN_FORM)
     try:
