@@ -38,7 +38,7 @@ def versioned_body(request: Request) -> bytes:
             raw = bytes(_decode_document(request.body).data)
         except (msgspec.DecodeError, RecursionError):
             raw = b""
-        if raw.startswith(b"{") and _is_text(raw):
+        if raw.startswith(b"{") and _is_utf8(raw):
             return checked(raw)
     return checked(_encode(request.fields.get("data", {})))
 
@@ -46,7 +46,7 @@ def versioned_body(request: Request) -> bytes:
 def whole_body(request: Request) -> bytes:
     """Return the JSON object that forms the body of a KV v1 write. Raises BadRequest."""
     raw = request.body.strip(b" \t\r\n")
-    if raw.startswith(b"{") and _is_text(raw):
+    if raw.startswith(b"{") and _is_utf8(raw):
         try:
             if decode_members(raw).keys() == request.data.keys():
                 return checked(raw)
@@ -62,11 +62,11 @@ def checked(raw: bytes) -> bytes:
     # Counting brackets bounds the depth, and counting commas and brackets bounds the members, without parsing.
     brackets = count(raw, b"{", DEPTH_MAX + 1) + count(raw, b"[", DEPTH_MAX + 1)
     if brackets > DEPTH_MAX or count(raw, b",", KEYS_MAX + 1) + brackets > KEYS_MAX:
-        _measure(raw)
+        _check_depth_and_keys(raw)
     return raw
 
 
-def _measure(raw: bytes) -> None:
+def _check_depth_and_keys(raw: bytes) -> None:
     try:
         level: list[Any] = [msgspec.json.decode(raw)]
     except RecursionError as error:
@@ -88,7 +88,7 @@ def _measure(raw: bytes) -> None:
         level = inner
 
 
-def _is_text(raw: bytes) -> bool:
+def _is_utf8(raw: bytes) -> bool:
     try:
         raw.decode()
     except UnicodeDecodeError:

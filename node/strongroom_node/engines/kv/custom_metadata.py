@@ -24,10 +24,10 @@ def texts(given: dict[str, Any]) -> dict[str, str]:
 def checked(custom: dict[str, str]) -> dict[str, str]:
     """Return the map unchanged, or raise BadRequest with every limit that it violates."""
     if len(custom) > KEYS_MAX:
-        raise BadRequest(_told(f"payload must contain at most {KEYS_MAX} keys, provided {len(custom)}"))
-    faults = [fault for name, value in custom.items() for fault in _faults(name, value)]
+        raise BadRequest(_format_errors(f"payload must contain at most {KEYS_MAX} keys, provided {len(custom)}"))
+    faults = [fault for name, value in custom.items() for fault in _list_violations(name, value)]
     if faults:
-        raise BadRequest(_told(*faults))
+        raise BadRequest(_format_errors(*faults))
     return custom
 
 
@@ -37,7 +37,7 @@ def merged(before: dict[str, str] | None, patch: dict[str, Any]) -> dict[str, st
     return {**kept, **texts({name: value for name, value in patch.items() if value is not None})}
 
 
-def _faults(name: str, value: str) -> list[str]:
+def _list_violations(name: str, value: str) -> list[str]:
     faults = []
     if not 0 < (size := len(name.encode())) <= KEY_BYTES_MAX:
         faults.append(f'length of key "{name}" is {size} but must be 0 < len(key) <= {KEY_BYTES_MAX}')
@@ -50,7 +50,7 @@ def _faults(name: str, value: str) -> list[str]:
     return faults
 
 
-def _told(*faults: str) -> str:
+def _format_errors(*faults: str) -> str:
     count = len(faults)
     lines = "".join(f"\t* {_FAILED}: {fault}\n" for fault in faults)
     return f"{count} error{'s' if count > 1 else ''} occurred:\n{lines}\n"

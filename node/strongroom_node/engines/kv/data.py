@@ -114,7 +114,7 @@ def put_version(
     return after
 
 
-def _newest(secret: Secret) -> dict[str, Any]:
+def _describe_latest_version(secret: Secret) -> dict[str, Any]:
     return secret.describe_version(secret.current, secret.versions[-1])
 
 
@@ -126,7 +126,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
         check_cas(config, secret, cas)
         secret = put_version(tx, path, config, secret, body, now, identify_author(request))
     await tx.commit()
-    return Response(data=_newest(secret))
+    return Response(data=_describe_latest_version(secret))
 
 
 async def patch(engine: KVEngine, request: Request) -> Response | None:
@@ -137,7 +137,7 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         if secret is None or not secret.versions:
             raise NotFound
         if secret.versions[-1].is_gone(now):
-            return Response(data=_newest(secret), missing=True)
+            return Response(data=_describe_latest_version(secret), missing=True)
         check_cas(config, secret, cas)
         before = tx.get(data_key(secret, secret.current))
         if before is None:
@@ -146,7 +146,7 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
             tx, path, config, secret, checked(merge_patch(before, change)), now, identify_author(request)
         )
     await tx.commit()
-    return Response(data=_newest(secret))
+    return Response(data=_describe_latest_version(secret))
 
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:

@@ -111,15 +111,15 @@ async def changed(engine: KVEngine, request: Request) -> Response | None:
 
 def versioned_record(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
     """Return the storage key of a KV v2 secret's record, which changes with every version."""
-    return _record(METADATA, names["path"])
+    return _build_record_key(METADATA, names["path"])
 
 
 def plain_record(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
     """Return the storage key of a KV v1 secret."""
-    return _record(PLAIN, names["path"])
+    return _build_record_key(PLAIN, names["path"])
 
 
-def _record(folder: str, path: str) -> str | None:
+def _build_record_key(folder: str, path: str) -> str | None:
     return folder + path if path and not path.endswith("/") else None
 
 

@@ -19,10 +19,10 @@ def merge_patch(target: bytes, patch: bytes) -> bytes:
 
     Each value is decoded once and the result is encoded once, because this work blocks the event loop.
     """
-    return _encode(_merged(_decode(target), _decode(patch), 0))
+    return _encode(_merge_values(_decode(target), _decode(patch), 0))
 
 
-def _merged(target: Any, patch: Any, depth: int) -> Any:
+def _merge_values(target: Any, patch: Any, depth: int) -> Any:
     if not isinstance(patch, dict):
         return patch
     if depth > DEPTH_MAX:
@@ -32,5 +32,5 @@ def _merged(target: Any, patch: Any, depth: int) -> Any:
         if change is None:
             members.pop(name, None)
         else:
-            members[name] = _merged(members.get(name), change, depth + 1)
+            members[name] = _merge_values(members.get(name), change, depth + 1)
     return members

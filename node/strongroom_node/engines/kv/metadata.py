@@ -50,7 +50,7 @@ def max_versions_of(request: Request) -> int:
     return number
 
 
-def _changes(request: Request) -> dict[str, Any]:
+def _parse_changes(request: Request) -> dict[str, Any]:
     """Return the record fields that the request sets, except `custom`."""
     changes: dict[str, Any] = {}
     if request.has("max_versions"):
@@ -64,7 +64,7 @@ def _changes(request: Request) -> dict[str, Any]:
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
     """Update the fields that the request provides; `custom_metadata` is replaced entirely."""
-    path, changes, now = path_to_write(request), _changes(request), engine.now()
+    path, changes, now = path_to_write(request), _parse_changes(request), engine.now()
     if request.has("custom_metadata"):
         changes["custom"] = custom_metadata.checked(custom_metadata.texts(request.get("custom_metadata"))) or None
     if not changes:
@@ -73,12 +73,12 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
         config, before = tx_config(tx), tx_secret(tx, path) or new_secret(now)
         tx.put(METADATA + path, record.encode(msgspec.structs.replace(before, **changes)))
     await tx.commit()
-    return _done(changes, config.cas_required)
+    return _build_write_response(changes, config.cas_required)
 
 
 async def patch(engine: KVEngine, request: Request) -> Response | None:
     """Merge the provided fields; null resets a field. Raises NotFound if the secret does not exist."""
-    path, changes = path_to_write(request), _changes(request)
+    path, changes = path_to_write(request), _parse_changes(request)
     resets: dict[str, Any] = {"max_versions": 0, "cas_required": False}
     changes.update({name: value for name, value in resets.items() if _is_null(request, name)})
     if _is_null(request, "delete_version_after"):
@@ -87,21 +87,21 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         config, before = tx_config(tx), tx_secret(tx, path)
         if before is None:
             raise NotFound
-        custom = _patched_custom(request, before)
+        custom = _patch_custom_metadata(request, before)
         after = msgspec.structs.replace(before, **changes, custom=custom)
         if after != before:
             tx.put(METADATA + path, record.encode(after))
     await tx.commit()
-    return _done(changes, config.cas_required)
+    return _build_write_response(changes, config.cas_required)
 
 
 async def again(engine: KVEngine, request: Request) -> Response | None:
     """Rebuild the response to a committed write. Raises NotFound if the keys belong to another write."""
     await changed(engine, request)
-    return _done(_changes(request), engine.config().cas_required)
+    return _build_write_response(_parse_changes(request), engine.config().cas_required)
 
 
-def _patched_custom(request: Request, before: Secret) -> dict[str, str] | None:
+def _patch_custom_metadata(request: Request, before: Secret) -> dict[str, str] | None:
     if _is_null(request, "custom_metadata"):
         return None
     if not request.has("custom_metadata"):
@@ -113,7 +113,7 @@ def _is_null(request: Request, name: str) -> bool:
     return name in request.data and request.data[name] is None
 
 
-def _done(changes: dict[str, Any], required_by_mount: bool) -> Response | None:
+def _build_write_response(changes: dict[str, Any], required_by_mount: bool) -> Response | None:
     is_overruled = required_by_mount and changes.get("cas_required") is False
     return Response(warnings=[_CAS_OVERRULED]) if is_overruled else None
 
@@ -135,15 +135,17 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 
 async def list_keys(engine: KVEngine, request: Request) -> Response | None:
     """List the names one level below the path."""
-    return await _list(engine, request, engine.view.list_page)
+    return await _list_secrets(engine, request, engine.view.list_page)
 
 
 async def scan_keys(engine: KVEngine, request: Request) -> Response | None:
     """List all secrets below the path."""
-    return await _list(engine, request, engine.view.walk)
+    return await _list_secrets(engine, request, engine.view.walk)
 
 
-async def _list(engine: KVEngine, request: Request, read_page: Callable[[str, str, int], list[str]]) -> Response | None:
+async def _list_secrets(
+    engine: KVEngine, request: Request, read_page: Callable[[str, str, int], list[str]]
+) -> Response | None:
     folder, (after, limit) = request.get("path", ""), request.page
     if not request.get("exclude_deleted"):
         return listing(read_page(METADATA + folder, after, limit))

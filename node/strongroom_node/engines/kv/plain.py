@@ -28,10 +28,10 @@ async def read(engine: KVEngine, request: Request) -> Response | None:
         return None
     members = decode_members(stored)
     data: dict[str, Any] = dict(members)
-    return Response(data=data, lease_duration=_lease_seconds(engine, members))
+    return Response(data=data, lease_duration=_resolve_lease_seconds(engine, members))
 
 
-def _lease_seconds(engine: KVEngine, members: dict[str, msgspec.Raw]) -> int:
+def _resolve_lease_seconds(engine: KVEngine, members: dict[str, msgspec.Raw]) -> int:
     """Return the secret's `ttl` or `lease` value if it is a duration, otherwise the mount's default lease TTL."""
     raw = members.get("ttl", members.get("lease"))
     if raw is not None:

@@ -26,7 +26,7 @@ class _Versions(StringList):
         return [_INT.coerce(item) for item in StringList.coerce(self, value)]
 
 
-def _numbers(request: Request, message: str) -> set[int]:
+def _require_version_numbers(request: Request, message: str) -> set[int]:
     numbers: list[int] = request.get("versions", [])
     if not numbers:
         raise BadRequest(message)
@@ -35,7 +35,11 @@ def _numbers(request: Request, message: str) -> set[int]:
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:
     """Soft-delete versions."""
-    path, numbers, now = path_to_write(request), _numbers(request, "No version number provided"), engine.now()
+    path, numbers, now = (
+        path_to_write(request),
+        _require_version_numbers(request, "No version number provided"),
+        engine.now(),
+    )
     with engine.view.transaction() as tx:
         secret = tx_secret(tx, path)
         if secret is not None:
@@ -48,7 +52,11 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 
 async def undelete(engine: KVEngine, request: Request) -> Response | None:
     """Restore soft-deleted versions."""
-    path, numbers, now = path_to_write(request), _numbers(request, "No version number provided"), engine.now()
+    path, numbers, now = (
+        path_to_write(request),
+        _require_version_numbers(request, "No version number provided"),
+        engine.now(),
+    )
     with engine.view.transaction() as tx:
         secret = tx_secret(tx, path)
         if secret is not None:
@@ -63,7 +71,7 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
 
 async def destroy(engine: KVEngine, request: Request) -> Response | None:
     """Permanently delete the data of versions."""
-    path, numbers = path_to_write(request), _numbers(request, "no version number provided")
+    path, numbers = path_to_write(request), _require_version_numbers(request, "no version number provided")
     with engine.view.transaction() as tx:
         secret = tx_secret(tx, path)
         if secret is not None and (changed := record.destroy_versions(secret, numbers)) is not secret:
