@@ -109,7 +109,9 @@ def describe(config: Config) -> dict[str, Any]:
 
 def decide(before: Config | None, request: Request, *, may_decode: bool = True) -> Config:
     """Apply a request to a connection. Without `may_decode`, the password is taken literally. Raises BadRequest."""
-    config = with_one_kind_of_times(updated(before or Config(), request, **_certificate_with_key(request)), request)
+    config = with_one_kind_of_times(
+        updated(before or Config(), request, **_split_certificate_and_key(request)), request
+    )
     plugin = registry.load(config.plugin_name)
     if not config.connection_url:
         raise BadRequest("error creating database object: connection_url cannot be empty")
@@ -146,7 +148,7 @@ def _choose_credentials(
     )
 
 
-def _certificate_with_key(request: Request) -> dict[str, str]:
+def _split_certificate_and_key(request: Request) -> dict[str, str]:
     """Split `tls_certificate_key` into two fields, because reads return the certificate but not the key."""
     text = request.get("tls_certificate_key", "")
     try:
@@ -172,16 +174,18 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if config.verify_connection:
         literal = decide(before, request, may_decode=False)
         try:
-            await _verify(database)
+            await _verify_connection(database)
         except BadRequest:
             if literal.root == config.root:
                 raise
-            await _verify(engine.connected(name, literal))  # earlier releases ignored disable_escaping
+            await _verify_connection(engine.connected(name, literal))  # earlier releases ignored disable_escaping
             may_decode = False
     with engine.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
         config = decide(before, request, may_decode=may_decode)
-        warnings = [_moved(before or REMOVED.get(tx, name), config)] if tx.list_page(USERS + name, limit=1) else []
+        warnings = (
+            [_warn_if_moved(before or REMOVED.get(tx, name), config)] if tx.list_page(USERS + name, limit=1) else []
+        )
         CONFIGS.put(tx, name, before, config)
         if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
             now = engine.system.now()
@@ -204,7 +208,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     return done_with_warning(text) if text else None
 
 
-def _moved(before: Config | None, config: Config) -> str:
+def _warn_if_moved(before: Config | None, config: Config) -> str:
     """Return a warning if a connection with existing users now points to a different server, otherwise ""."""
     if before is None:
         return ""
@@ -221,7 +225,7 @@ def _moved(before: Config | None, config: Config) -> str:
     )
 
 
-async def _verify(database: Database) -> None:
+async def _verify_connection(database: Database) -> None:
     """Test the login. Raises BadRequest if it fails."""
     try:
         session = await database.log_in()

@@ -42,10 +42,10 @@ def expiration(at: float) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S+0000", time.gmtime(at + LATER_SECONDS))
 
 
-async def _give(engine: DatabaseEngine, request: Request) -> Response | None:
+async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create a user, in the order of steps that `sdk/intents.py` describes."""
     name = ROLES.key(request)
-    role, database = _allowed(engine, name)
+    role, database = _require_allowed_role(engine, name)
     engine.system.connection(role.db_name).require()
     server = await database.server()
 
@@ -53,7 +53,7 @@ async def _give(engine: DatabaseEngine, request: Request) -> Response | None:
     template = database.config.username_template
     username, is_random = new_name(template, database.plugin, display_name, name, engine.system.now())
     password, verifier = engine.new_user_password(role.credential_config, database.config)
-    internal = {**_to_remove(name, role, username), "hosts": database.hosts}
+    internal = {**_build_revocation_data(name, role, username), "hosts": database.hosts}
     secret = Secret(USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
     count, seconds = len(read(role.creation_statements, database.plugin.dialect)), database.plugin.statement_seconds
     may_outlast = server.may_outlast or count > AWAITED_STATEMENTS_MAX
@@ -84,9 +84,9 @@ async def _give(engine: DatabaseEngine, request: Request) -> Response | None:
 
     require_free(engine.view)  # reject a duplicate name without a database login
     # Storing the intent and any remaining hashing take milliseconds, so they overlap with the start of the change.
-    creation = asyncio.ensure_future(_creation(engine, database, role, values, verifier))
+    creation = asyncio.ensure_future(_build_creation(engine, database, role, values, verifier))
     stored = asyncio.ensure_future(intent.begin(note))
-    await _make(database, intent, creation, stored, mark, lambda tx: forget_users(tx, role.db_name, [username]))
+    await _create_user(database, intent, creation, stored, mark, lambda tx: forget_users(tx, role.db_name, [username]))
     secret.internal.pop("mark", None)
     answer = await intent.settle({"password": password, "username": username})
     if await engine.takes_verifier(database):
@@ -94,7 +94,7 @@ async def _give(engine: DatabaseEngine, request: Request) -> Response | None:
     return answer
 
 
-async def _creation(
+async def _build_creation(
     engine: DatabaseEngine, database: Database, role: Role, values: dict[str, str], verifier: str
 ) -> Change:
     """Build the creation statements, and the rollback statements for a partial failure."""
@@ -104,7 +104,7 @@ async def _creation(
     return replace(change, rollback=rollback.statements)
 
 
-async def _make(
+async def _create_user(
     database: Database,
     intent: Intent,
     creation: asyncio.Future[Change],
@@ -136,7 +136,7 @@ async def _make(
         raise
 
 
-def _allowed(engine: DatabaseEngine, name: str) -> tuple[Role, Database]:
+def _require_allowed_role(engine: DatabaseEngine, name: str) -> tuple[Role, Database]:
     """Return a role and its database. Raises BadRequest if the role is unknown, not allowed or has no statements."""
     role = ROLES.get(engine.view, name)
     if role is None:
@@ -148,7 +148,7 @@ def _allowed(engine: DatabaseEngine, name: str) -> tuple[Role, Database]:
     return role, database
 
 
-def _to_remove(name: str, role: Role, username: str) -> dict[str, Any]:
+def _build_revocation_data(name: str, role: Role, username: str) -> dict[str, Any]:
     """Return the lease data needed for revocation, because the role may have been deleted by then."""
     return {
         "username": username,
@@ -159,7 +159,7 @@ def _to_remove(name: str, role: Role, username: str) -> dict[str, Any]:
     }
 
 
-def _role_of(engine: DatabaseEngine, user: dict[str, Any]) -> Role | None:
+def _find_user_role(engine: DatabaseEngine, user: dict[str, Any]) -> Role | None:
     """Return a user's role, or None if the role was deleted or now uses another connection."""
     role = ROLES.get(engine.view, user["role"])
     return role if role is not None and role.db_name == user["db_name"] else None
@@ -176,10 +176,10 @@ async def _renew(engine: DatabaseEngine, request: Request) -> Response | None:
     return Response(secret=Secret(USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl))
 
 
-async def _prolong(engine: DatabaseEngine, request: Request, expire_time: float) -> None:
+async def _extend_expiry(engine: DatabaseEngine, request: Request, expire_time: float) -> None:
     """Update the user's expiry time in the database."""
     data = request.secret_data
-    role, database = _role_of(engine, data), engine.database(data["db_name"], even_removed=True)
+    role, database = _find_user_role(engine, data), engine.database(data["db_name"], even_removed=True)
     given = () if role is None else role.renew_statements
     statements = read(given or [database.plugin.renew_statement], database.plugin.dialect)
     if statements:
@@ -192,12 +192,12 @@ async def _prolong(engine: DatabaseEngine, request: Request, expire_time: float)
 # --- revocation
 
 
-async def _take_back(engine: DatabaseEngine, request: Request) -> Response | None:
-    await _take_back_together(engine, [request])
+async def _revoke_user(engine: DatabaseEngine, request: Request) -> Response | None:
+    await _revoke_users(engine, [request])
     return None
 
 
-async def _take_back_together(engine: DatabaseEngine, requests: Sequence[Request]) -> None:
+async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> None:
     """Revoke users, in one batch per connection where possible."""
     by_connection: dict[str, list[dict[str, Any]]] = {}
     for request in requests:
@@ -206,9 +206,9 @@ async def _take_back_together(engine: DatabaseEngine, requests: Sequence[Request
         database = engine.database(connection, even_removed=True)
         batch = []
         for user in users:
-            if not (user.get("mark") or _is_of_lease(engine.view, connection, user)):
+            if not (user.get("mark") or _is_owned_by_lease(engine.view, connection, user)):
                 continue
-            removal = await _removal(engine, database, user)
+            removal = await _build_removal(engine, database, user)
             if database.plugin.can_share_session(removal.change) and not _has_moved(database, user):
                 batch.append((user, removal))
             else:
@@ -236,7 +236,9 @@ async def _remove_batch(
                 )
         await ask("remove", lambda session: session.remove([removal for _, removal in batch]))
     with engine.view.transaction() as tx:
-        forget_users(tx, connection, [user["username"] for user, _ in batch if _is_of_lease(tx, connection, user)])
+        forget_users(
+            tx, connection, [user["username"] for user, _ in batch if _is_owned_by_lease(tx, connection, user)]
+        )
     await tx.commit()
 
 
@@ -245,7 +247,7 @@ def _has_moved(database: Database, user: dict[str, Any]) -> bool:
     return "hosts" in user and set(user["hosts"]).isdisjoint((*database.hosts, *database.config.moved_from))
 
 
-def _is_of_lease(source: StorageView | Transaction, connection: str, user: dict[str, Any]) -> bool:
+def _is_owned_by_lease(source: StorageView | Transaction, connection: str, user: dict[str, Any]) -> bool:
     """Return whether the username still belongs to this lease.
 
     Another lease may have reused the name if the node stopped right after it removed the user.
@@ -254,8 +256,8 @@ def _is_of_lease(source: StorageView | Transaction, connection: str, user: dict[
     return lease_id is None or source.get(user_key(connection, user["username"])) == lease_id.encode()
 
 
-async def _removal(engine: DatabaseEngine, database: Database, user: dict[str, Any]) -> Removal:
-    role = _role_of(engine, user)
+async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[str, Any]) -> Removal:
+    role = _find_user_role(engine, user)
     given = user["revocation_statements"] if role is None else role.revocation_statements
     statements = read(given, database.plugin.dialect)
     change = await engine.filled(database, statements, {"name": user["username"]})
@@ -263,13 +265,13 @@ async def _removal(engine: DatabaseEngine, database: Database, user: dict[str, A
     return Removal(change, user.get("mark", ""), user["reassign_to"] or config.reassign_to, config.end_sessions)
 
 
-USER: Final = SecretType("creds", _take_back, _renew, _take_back_together, _prolong)
+USER: Final = SecretType("creds", _revoke_user, _renew, _revoke_users, _extend_expiry)
 
 PATHS = (
     Path(
         "creds/{name}",
         fields={"name": Text("Name of the role.")},
-        read=_give,
+        read=_issue_credentials,
         where=Where.ACTIVE,
         help="Make a user of a database, which is removed with its lease.",
     ),

@@ -69,8 +69,8 @@ class Database:
     async def server(self) -> Server:
         """Return the server's properties from the last login, logging in first if necessary."""
         if self._server is None:
-            async with self._in_turn(ANSWER_SECONDS) as deadline:
-                self._server = (self._session or await self._opened(deadline)).server
+            async with self._lock_session(ANSWER_SECONDS) as deadline:
+                self._server = (self._session or await self._open_session(deadline)).server
         return self._server
 
     @asynccontextmanager
@@ -79,8 +79,8 @@ class Database:
 
         Raises Unavailable if the wait for the session times out, and SystemAway or SystemRefused if the login fails.
         """
-        async with self._in_turn(seconds) as deadline:
-            session = await self._begun(deadline)
+        async with self._lock_session(seconds) as deadline:
+            session = await self._begin_change(deadline)
 
             async def ask(operation: str, work: Callable[[Session], Awaitable[T]]) -> T:
                 return await self._ask(operation, deadline, work(session))
@@ -88,7 +88,7 @@ class Database:
             yield ask
 
     @asynccontextmanager
-    async def _in_turn(self, seconds: float) -> AsyncIterator[float]:
+    async def _lock_session(self, seconds: float) -> AsyncIterator[float]:
         """Hold the session lock, and yield the deadline for the entire operation in event loop time."""
         deadline = asyncio.get_running_loop().time() + seconds
         with self._connection().waiting():
@@ -117,21 +117,21 @@ class Database:
 
     # --- the session
 
-    async def _begun(self, deadline: float) -> Session:
+    async def _begin_change(self, deadline: float) -> Session:
         """Begin a change and return its session. A disconnected or read-only session is replaced."""
-        if self._session is not None and not self._is_old():
+        if self._session is not None and not self._is_session_expired():
             try:
                 async with asyncio.timeout(LOGIN_SECONDS):
                     if await self._session.begin():
                         return self._session
             except (OSError, Unavailable, StatementRefused):
                 pass  # the new session will report the cause
-        session = await self._opened(deadline)
+        session = await self._open_session(deadline)
         if not await self._ask("login", deadline, session.begin()):
             raise SystemAway("the database takes no writes")
         return session
 
-    async def _opened(self, deadline: float) -> Session:
+    async def _open_session(self, deadline: float) -> Session:
         """Open a new session to replace the current one."""
         self._drop()
         self._session = await self._ask("login", deadline, self.log_in())
@@ -172,7 +172,7 @@ class Database:
                 await session.close()
             return ""
 
-    def _is_old(self) -> bool:
+    def _is_session_expired(self) -> bool:
         lifetime = self.config.max_connection_lifetime
         return bool(lifetime) and time.monotonic() > self._opened_at + lifetime
 

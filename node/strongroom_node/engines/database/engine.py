@@ -61,9 +61,9 @@ class DatabaseEngine(Engine):
         """Return the cached `Database` of a connection. Raises BadRequest for an unknown name."""
         config = self.config(name, even_removed=even_removed)
         known = self._databases.get(name)
-        if known is None or known[0] != _of_session(config):
+        if known is None or known[0] != _extract_session_config(config):
             self.forget(name)
-            known = _of_session(config), self.connected(name, config)
+            known = _extract_session_config(config), self.connected(name, config)
             self._databases[name] = known
         known[1].config = config
         if self._is_closed:
@@ -111,9 +111,9 @@ class DatabaseEngine(Engine):
     def make_next_password(self) -> None:
         """Generate and hash the next user's password in the background."""
         if self._next is None and "hashing" not in self._running and not self._is_closed:
-            self._running.begin("hashing", self._hash_next())
+            self._running.begin("hashing", self._hash_next_password())
 
-    async def _hash_next(self) -> None:
+    async def _hash_next_password(self) -> None:
         password = self.system.generate_password("")
         with suppress(RequestError):  # the thread pool's queue is full
             self._next = password, await self.system.run_blocking(scram_verifier, password)
@@ -163,7 +163,7 @@ class DatabaseEngine(Engine):
             await database.rest()
 
 
-def _of_session(config: Config) -> Config:
+def _extract_session_config(config: Config) -> Config:
     """Return the part of a configuration that a session depends on. A new root password keeps the session open."""
     user = Passwords(given=Account(username=config.username))
     return msgspec.structs.replace(config, root=user, allowed_roles=(), written=b"")

@@ -23,7 +23,7 @@ def cleaned(message: str, written: str, known: Collection[str], secrets: Collect
         return HIDDEN
     near = _NEAR.search(message)
     if near is not None:
-        return (message[: near.end(1)] + _until_value(near[2], written) + near[3])[:CHARACTERS_MAX]
+        return (message[: near.end(1)] + _truncate_at_value(near[2], written) + near[3])[:CHARACTERS_MAX]
 
     def shown(found: re.Match[str]) -> str:
         word = found[1] if found[1] is not None else found[2]
@@ -33,7 +33,7 @@ def cleaned(message: str, written: str, known: Collection[str], secrets: Collect
     return _QUOTED.sub(shown, message)[:CHARACTERS_MAX]
 
 
-def _until_value(rest: str, written: str) -> str:
+def _truncate_at_value(rest: str, written: str) -> str:
     """Truncate the statement fragment that MySQL echoes at the first substituted value."""
     low, high = 0, len(rest)
     while low < high:

@@ -132,7 +132,7 @@ REMOVED: Final = Records("removed/", Config)
 """Deleted connections, retained until all their users are revoked."""
 
 
-def _config_changed(tx: Transaction, name: str, before: Config | None, after: Config | None) -> None:
+def _retain_deleted_connection(tx: Transaction, name: str, before: Config | None, after: Config | None) -> None:
     """Retain a deleted connection while it has users to revoke."""
     if after is not None:
         tx.delete(REMOVED.folder + name)
@@ -140,7 +140,7 @@ def _config_changed(tx: Transaction, name: str, before: Config | None, after: Co
         REMOVED.put(tx, name, None, before)
 
 
-CONFIGS: Final = Records("config/", Config, on_change=_config_changed, count_max=CONNECTIONS_MAX)
+CONFIGS: Final = Records("config/", Config, on_change=_retain_deleted_connection, count_max=CONNECTIONS_MAX)
 ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 STATIC: Final = Records("static/", StaticRole, count_max=ROLES_MAX)
 

@@ -36,7 +36,10 @@ def check_statements(field: str, statements: Sequence[Statement]) -> Iterator[st
     """Yield warnings about the statements of one field."""
     names = {placeholder.name for statement in statements for placeholder in statement.placeholders}
     if unknown := sorted(names.difference(PLACEHOLDERS))[:UNKNOWN_PLACEHOLDERS_SHOWN]:
-        yield f"{field} has the unknown placeholder {_format(unknown)}: only {_format(PLACEHOLDERS)} are replaced"
+        yield (
+            f"{field} has the unknown placeholder {_format_placeholders(unknown)}: "
+            f"only {_format_placeholders(PLACEHOLDERS)} are replaced"
+        )
     elif len(statements) == 1 and not names and _FILE_NAME.fullmatch(statements[0].text):
         yield f"{field} looks like a file name, not SQL: write {field}=@FILE to send the file's content"
     elif statements and field == "creation_statements" and names.isdisjoint({"name", "username"}):
@@ -49,5 +52,5 @@ def check_statements(field: str, statements: Sequence[Statement]) -> Iterator[st
         yield _REASSIGN_OWNED_WARNING
 
 
-def _format(names: Sequence[str]) -> str:
+def _format_placeholders(names: Sequence[str]) -> str:
     return ", ".join(f"{{{{{name}}}}}" for name in names)

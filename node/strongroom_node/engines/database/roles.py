@@ -50,7 +50,7 @@ def checked_credentials(credential_type: str, config: dict[str, str]) -> None:
         raise BadRequest(f"credential_config of a password has no {', '.join(sorted(unknown))}")
 
 
-def _decide(before: Role | None, request: Request) -> Role:
+def _build_role(before: Role | None, request: Request) -> Role:
     role = updated(before or Role(), request)
     if not role.db_name:
         raise BadRequest("database name is required")
@@ -76,7 +76,7 @@ def require_allowed(name: str, config: Config) -> None:
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a role. Its connection need not exist yet."""
-    role = _decide(ROLES.find(engine, request), request)
+    role = _build_role(ROLES.find(engine, request), request)
     if STATIC.get(engine.view, ROLES.key(request)) is not None:
         raise BadRequest("Role and Static Role names must be unique")
     engine.require_policy(role.credential_config.get("password_policy", ""))
@@ -84,7 +84,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     warnings = await engine.system.run_blocking(_check_role, ROLES.key(request), role, config)
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
-    await ROLES.change(engine, request, _decide)
+    await ROLES.change(engine, request, _build_role)
     await engine.system.retry_removals(role.db_name)
     return done_with_warning("; ".join(warnings)) if warnings else None
 

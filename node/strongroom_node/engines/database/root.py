@@ -42,7 +42,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
         return rotation.warning
 
 
-async def _due(engine: DatabaseEngine, name: str) -> float | None:
+async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | None:
     config, now = CONFIGS.get(engine.view, name), engine.system.now()
     if config is None:
         return None
@@ -78,7 +78,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     return Response(data={**shown, "next_password": next_password} if next_password else shown)
 
 
-ROTATE: Final = TaskType("rotate-root", _due)
+ROTATE: Final = TaskType("rotate-root", _run_scheduled_rotation)
 
 PATHS = (
     Path("rotate-root/{name}", update=_rotate_now, help="Change the password of a connection's own user."),

@@ -89,7 +89,7 @@ class Rotation:
             if has_old_password and len(self._statements) == 1:
                 raise PasswordRefused from None
             if has_old_password or await self._database.try_login(Account(username=username, password=password)):
-                raise _outcome_unknown(self._refusal) from None
+                raise _build_unknown_outcome_error(self._refusal) from None
             self.warning = f"the password was changed, but a rotation statement failed: {self._refusal}"
         self._was_set = True
 
@@ -108,11 +108,11 @@ class Rotation:
             try:
                 await self._run_statements(username, self._old.password)
             except (StatementRefused, PartlyApplied):
-                raise _outcome_unknown(failure) from None
+                raise _build_unknown_outcome_error(failure) from None
             self._refusal = f"only the old password logs in, so it stays; check the rotation statements: {failure}"
             raise PasswordRefused
         if is_root:  # the connection tries both passwords, and nothing could reset a wrong one
-            raise _outcome_unknown(failure)
+            raise _build_unknown_outcome_error(failure)
         self.warning = f"the password was changed, but the verification login as {username} failed: {failure}"
 
     async def _has_old_password(self) -> bool:
@@ -125,7 +125,7 @@ class Rotation:
             await ask("rotate", lambda session: session.run(change))
 
 
-def _outcome_unknown(cause: str) -> OutcomeUnknown:
+def _build_unknown_outcome_error(cause: str) -> OutcomeUnknown:
     return OutcomeUnknown(
         f"error setting credentials: {cause}; the password may have changed, so the old and the new one are both "
         "stored until a retry succeeds"

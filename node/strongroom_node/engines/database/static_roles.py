@@ -61,7 +61,7 @@ ALLOWED_SECONDS: Final = 3600.0
 _log = structlog.get_logger("database")
 
 
-def _decide(before: StaticRole | None, request: Request) -> StaticRole:
+def _build_role(before: StaticRole | None, request: Request) -> StaticRole:
     role = updated(before or StaticRole(), request)
     if not role.db_name:
         raise BadRequest("database name is a required field")
@@ -87,13 +87,13 @@ def _require_usable(name: str, role: StaticRole, config: Config) -> None:
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a role. If the database rejects the initial rotation, the write is reverted."""
-    role = _decide(STATIC.find(engine, request), request)
+    role = _build_role(STATIC.find(engine, request), request)
     if config := CONFIGS.get(engine.view, role.db_name):
         await engine.preload_statements(config.plugin_name, role.rotation_statements)
     name, now = STATIC.key(request), engine.system.now()
     with engine.view.transaction() as tx:
         before = STATIC.get(tx, name)  # includes a password that a rotation may just have stored
-        role = _decide(before, request)
+        role = _build_role(before, request)
         if ROLES.get(tx, name) is not None:
             raise BadRequest("Role and Static Role names must be unique")
         schedule_of(role.rotation_schedule, role.rotation_window, now)
@@ -111,7 +111,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             other = Account(username=role.second_username) if role.second_username else None
             role = replace(role, passwords=Passwords(given=given, other=other, changed_at=0.0 if begins else now))
         STATIC.put(tx, name, before, role)
-        at = now + REQUEST_SECONDS if begins else _next_after_write(role, now)
+        at = now + REQUEST_SECONDS if begins else _compute_rotation_after_write(role, now)
         engine.system.schedule(tx, ROTATE.name, name, at, role.db_name)
     await tx.commit()
     if begins:
@@ -120,15 +120,15 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         except OutcomeUnknown:
             raise
         except BadRequest as error:
-            await _replace(engine, name, before)  # the database rejected the rotation and is unchanged
+            await _replace_role(engine, name, before)  # the database rejected the rotation and is unchanged
             raise BadRequest(f"1 error occurred:\n\t* {'; '.join(error.messages)}\n\n") from None
     if is_new and role.second_username:
-        warnings.append(await _difference(database, role))
+        warnings.append(await _warn_if_memberships_differ(database, role))
     warning = "; ".join(filter(None, warnings))
     return done_with_warning(warning) if warning else None
 
 
-async def _difference(database: Database, role: StaticRole) -> str:
+async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> str:
     """Return a warning if the two alternating users have different role memberships, as far as these are readable."""
     names = role.username, role.second_username
     try:
@@ -145,33 +145,37 @@ async def _difference(database: Database, role: StaticRole) -> str:
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
     """Delete the role and stop its rotations. The database user is not changed."""
-    await _replace(engine, STATIC.key(request), None)
+    await _replace_role(engine, STATIC.key(request), None)
     return None
 
 
-async def _replace(engine: DatabaseEngine, name: str, role: StaticRole | None) -> None:
+async def _replace_role(engine: DatabaseEngine, name: str, role: StaticRole | None) -> None:
     """Replace a role's record and reschedule its rotation, or delete both if `role` is None."""
     with engine.view.transaction() as tx:
         before = STATIC.get(tx, name)
         if before is not None:
             STATIC.put(tx, name, before, role)
-            at = _next_after_write(role, engine.system.now()) if role else 0
+            at = _compute_rotation_after_write(role, engine.system.now()) if role else 0
             engine.system.schedule(tx, ROTATE.name, name, at, role.db_name if role else "")
     await tx.commit()
 
 
-def _next(role: StaticRole, now: float) -> float:
+def _compute_next_rotation(role: StaticRole, now: float) -> float:
     return next_rotation(role.rotation_period, role.rotation_schedule, role.rotation_window, now)
 
 
-def _next_after_write(role: StaticRole, now: float) -> float:
+def _compute_rotation_after_write(role: StaticRole, now: float) -> float:
     """Return the next rotation time after a role is written.
 
     A period counts from the last rotation, so repeated writes cannot postpone it.
     """
     if role.passwords.next:
         return now + REQUEST_SECONDS
-    return _next(role, now) if role.rotation_schedule else max(now, _next(role, role.passwords.changed_at))
+    return (
+        _compute_next_rotation(role, now)
+        if role.rotation_schedule
+        else max(now, _compute_next_rotation(role, role.passwords.changed_at))
+    )
 
 
 # --- rotations
@@ -193,7 +197,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
                 STATIC.put(tx, name, current, changed)
                 if not is_task:
                     now = engine.system.now()
-                    at = now + REQUEST_SECONDS if after.next else _next(changed, now)
+                    at = now + REQUEST_SECONDS if after.next else _compute_next_rotation(changed, now)
                     engine.system.schedule(tx, ROTATE.name, name, at, role.db_name)
             await tx.commit()
 
@@ -209,7 +213,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
         return rotation.warning
 
 
-async def _due(engine: DatabaseEngine, name: str) -> float | None:
+async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | None:
     """Run the scheduled rotation and return the time of the next attempt.
 
     A missed window defers it to the next window. A missing or disallowed connection is retried later.
@@ -227,7 +231,7 @@ async def _due(engine: DatabaseEngine, name: str) -> float | None:
             _log.warning("password not rotated", mount=engine.mount.path, role=name, error=reason)
             engine.resting[name] = reason
         return now + ALLOWED_SECONDS
-    return _next(role, engine.system.now())
+    return _compute_next_rotation(role, engine.system.now())
 
 
 async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -248,14 +252,14 @@ def describe(role: StaticRole) -> dict[str, Any]:
         "db_name": role.db_name,
         "username": role.username,
         "rotation_statements": role.rotation_statements,
-        **_when(role),
+        **_describe_rotation(role),
         **({"second_username": role.second_username} if role.second_username else {}),
         **({"skip_import_rotation": True} if role.skip_import_rotation else {}),
         **({"credential_config": role.credential_config} if role.credential_config else {}),
     }
 
 
-def _when(role: StaticRole) -> dict[str, Any]:
+def _describe_rotation(role: StaticRole) -> dict[str, Any]:
     times: dict[str, Any] = {"rotation_period": role.rotation_period}
     if role.rotation_schedule:
         times = {"rotation_schedule": role.rotation_schedule, "rotation_window": role.rotation_window}
@@ -278,7 +282,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
         raise Unavailable("the first password of this role is not set yet")
     given, task = role.passwords.given, engine.system.task(ROTATE.name, STATIC.key(request))
     ttl = max(0.0, task.at - engine.system.now()) if task is not None else 0.0
-    data = {"username": given.username, "password": given.password, "ttl": int(ttl), **_when(role)}
+    data = {"username": given.username, "password": given.password, "ttl": int(ttl), **_describe_rotation(role)}
     if not role.passwords.next or role.passwords.refusals or role.passwords.other is not None:
         return Response(data=data)
     warning = "the password is being changed: if it is refused, use next_password or read again"
@@ -293,7 +297,7 @@ def _is_changing(engine: DatabaseEngine, name: str, role: StaticRole) -> bool:
     return task is None or not task.error
 
 
-ROTATE: Final = TaskType("rotate-role", _due)
+ROTATE: Final = TaskType("rotate-role", _run_scheduled_rotation)
 
 PATHS = (
     *STATIC.paths(

@@ -17,7 +17,7 @@ from strongroom_node.sdk.response import Response, listing
 USERS_MAX: Final = 10_000
 
 
-async def _find(engine: DatabaseEngine, connection: str, database: Database) -> list[str]:
+async def _find_unleased_users(engine: DatabaseEngine, connection: str, database: Database) -> list[str]:
     """Return the names of users without a lease.
 
     On a database without marks, every user whose name has the template's fixed prefix counts as ours. If the template
@@ -39,12 +39,12 @@ async def _find(engine: DatabaseEngine, connection: str, database: Database) -> 
 async def _list(engine: DatabaseEngine, request: Request) -> Response | None:
     connection = request.fields["connection"]
     after, limit = request.page
-    names = sorted(await _find(engine, connection, engine.database(connection, even_removed=True)))
+    names = sorted(await _find_unleased_users(engine, connection, engine.database(connection, even_removed=True)))
     later = [name for name in names if name > after]
     return listing(later[:limit] if limit > 0 else later)
 
 
-def _is_lost(engine: DatabaseEngine, connection: str, name: str) -> bool:
+def _is_orphaned(engine: DatabaseEngine, connection: str, name: str) -> bool:
     """Return whether a recorded user has no lease. Its entry blocks the name even if the database user is gone."""
     noted = engine.view.get(user_key(connection, name))
     return noted is not None and not engine.system.has_lease(noted.decode())
@@ -53,12 +53,12 @@ def _is_lost(engine: DatabaseEngine, connection: str, name: str) -> bool:
 async def _remove(engine: DatabaseEngine, request: Request) -> Response | None:
     connection, name = request.fields["connection"], request.fields["name"]
     database = engine.database(connection, even_removed=True)
-    if name in await _find(engine, connection, database):
+    if name in await _find_unleased_users(engine, connection, database):
         config = database.config
         removal = Removal(Change(name), reassign_to=config.reassign_to, ends_sessions=config.end_sessions)
         async with database.change() as ask:
             await ask("remove", lambda session: session.remove([removal]))
-    elif not _is_lost(engine, connection, name):
+    elif not _is_orphaned(engine, connection, name):
         raise BadRequest(f"{name} was not made here, or there is a lease for it")
     with engine.view.transaction() as tx:
         forget_users(tx, connection, [name])

@@ -14,7 +14,7 @@ _MARKS: Final = str.maketrans(dict.fromkeys("\"'`\\$;", "_"))
 
 
 @lru_cache(maxsize=64)
-def _template(text: str) -> UsernameTemplate:
+def _compile_template(text: str) -> UsernameTemplate:
     return UsernameTemplate(text, FIELDS)
 
 
@@ -29,7 +29,7 @@ def new_name(template: str, plugin: Plugin, display_name: str, role: str, now: f
     """Generate a username from a template, or from the plugin's default if it is empty. Raises BadRequest."""
     values = dict(zip(FIELDS, (display_name.translate(_MARKS), role), strict=True))
     try:
-        filled = _template(template or plugin.username_template)
+        filled = _compile_template(template or plugin.username_template)
         name, another = filled.fill(values, now), filled.fill(values, now)
     except TemplateInvalid as error:
         raise BadRequest(f"unable to initialize username template: {error}") from None

@@ -52,7 +52,7 @@ _MYSQL_TLS: Final = {
 
 def read_postgresql(url: str) -> ConnectionURL:
     """Parse a URL, or a list such as `host=db dbname=app`. Raises BadRequest."""
-    with _parsing(url):
+    with _guard_parsing(url):
         info = resolve_parameters(parse_parameters(url))
         template = replace_passwords(url, PASSWORD)
     _reject_options(info.options)
@@ -65,7 +65,7 @@ def read_postgresql(url: str) -> ConnectionURL:
 
 def read_mysql(url: str) -> ConnectionURL:
     """Parse a data source name in the format of Go's MySQL driver. Raises BadRequest."""
-    with _parsing(url):
+    with _guard_parsing(url):
         match = _MYSQL.fullmatch(url.rstrip())
         if match is None or match["network"] not in {None, "tcp", "tcp4", "tcp6", "unix"}:
             raise BadRequest("connection_url is like {{username}}:{{password}}@tcp(host:3306)/database")
@@ -87,7 +87,7 @@ def read_mysql(url: str) -> ConnectionURL:
 
 
 @contextmanager
-def _parsing(url: str) -> Iterator[None]:
+def _guard_parsing(url: str) -> Iterator[None]:
     """Check the length of a URL, and translate the parser's errors."""
     if len(url) > CHARACTERS_MAX:
         raise BadRequest(f"connection_url has more than {CHARACTERS_MAX} characters")

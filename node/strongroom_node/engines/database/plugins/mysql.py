@@ -111,7 +111,7 @@ class MySQLSession:
         """
         if self._may_have_state:
             return False
-        with _errors():
+        with _translate_errors():
             await self._query(self._limits)
             return not (await self._query("SELECT @@global.read_only"))[0][0]
 
@@ -126,12 +126,12 @@ class MySQLSession:
 
     async def _run(self, change: Change, statements: Sequence[str]) -> None:
         self._may_have_state |= not _is_stateless(change)
-        with _errors(change):
+        with _translate_errors(change):
             for statement in statements:
                 await self._query(statement)
 
     async def _rest(self) -> None:
-        with _errors():
+        with _translate_errors():
             await self._query(f"SET SESSION wait_timeout = {_IDLE_SECONDS}")
 
     async def draft(self, change: Change, mark: str) -> None:
@@ -139,11 +139,11 @@ class MySQLSession:
 
     async def make(self, change: Change, mark: str) -> None:  # noqa: ARG002  -- MySQL users carry no mark
         """Run the creation statements. A failure drops the partial user, so the name must not exist beforehand."""
-        with _errors(change):
-            accounts = await self._accounts(_text(change.username))
+        with _translate_errors(change):
+            accounts = await self._query_accounts(_quote_string(change.username))
         if accounts:
             raise StatementRefused(f'user "{change.username}" already exists')
-        if accounts is None and _is_bound(change):
+        if accounts is None and _is_host_restricted(change):
             raise StatementRefused(
                 "users who may come from certain hosts only are found in mysql.user: grant SELECT on it"
             )
@@ -167,8 +167,8 @@ class MySQLSession:
 
     async def has_user(self, username: str) -> bool:
         """Return whether a user exists; False if `mysql.user` may not be read."""
-        with _errors():
-            return bool(await self._accounts(_text(username)))
+        with _translate_errors():
+            return bool(await self._query_accounts(_quote_string(username)))
 
     async def remove(self, removals: Sequence[Removal]) -> None:
         """Remove users with the operator's statements, or else with DROP USER.
@@ -178,8 +178,11 @@ class MySQLSession:
         removals = [removal for removal in removals if not removal.mark]
         default = [removal.change.username for removal in removals if not removal.change.statements]
         for removal in removals:
-            with _errors():
-                is_due = removal.change.statements and await self._accounts(_text(removal.change.username)) != []
+            with _translate_errors():
+                is_due = (
+                    removal.change.statements
+                    and await self._query_accounts(_quote_string(removal.change.username)) != []
+                )
             if is_due:
                 try:
                     await self._run(removal.change, removal.change.statements)
@@ -197,16 +200,18 @@ class MySQLSession:
         await self._rest()
 
     async def _find_accounts(self, usernames: Sequence[str]) -> list[str]:
-        accounts = await self._accounts(", ".join(map(_text, usernames))) or [(name, "%") for name in usernames]
-        return [f"{_text(name)}@{_text(host)}" for name, host in accounts]
+        accounts = await self._query_accounts(", ".join(map(_quote_string, usernames))) or [
+            (name, "%") for name in usernames
+        ]
+        return [f"{_quote_string(name)}@{_quote_string(host)}" for name, host in accounts]
 
     async def _drop_users(self, usernames: Sequence[str]) -> None:
-        with _errors(Change("", written="\n".join(usernames))):
+        with _translate_errors(Change("", written="\n".join(usernames))):
             await self._query(f"DROP USER IF EXISTS {', '.join(await self._find_accounts(usernames))}")
 
     async def _lock_out(self, usernames: Sequence[str]) -> None:
         """Remove as much access as the connection's user may, from users that could not be dropped."""
-        with _errors():
+        with _translate_errors():
             accounts = await self._find_accounts(usernames)
         for account in accounts:
             for statement in (
@@ -214,7 +219,7 @@ class MySQLSession:
                 f"REVOKE ALL PRIVILEGES, GRANT OPTION FROM {account}",
                 f"SET DEFAULT ROLE NONE {'FOR' if self._is_mariadb else 'TO'} {account}",
             ):
-                with suppress(StatementRefused), _errors():
+                with suppress(StatementRefused), _translate_errors():
                     await self._query(statement)
         with suppress(StatementRefused):
             await self._end_sessions(usernames)
@@ -222,45 +227,45 @@ class MySQLSession:
     async def _end_sessions(self, usernames: Sequence[str]) -> None:
         """Terminate the users' sessions. Raises StatementRefused if the connection's user lacks the privileges."""
         try:
-            with _errors():
+            with _translate_errors():
                 # Without PROCESS, the process list silently omits other users, whereas this query fails.
                 await self._query("SELECT 1 FROM information_schema.innodb_trx LIMIT 1")
                 for session_id, username, *_ in await self._query("SHOW PROCESSLIST"):
                     if username in usernames:
-                        await self._kill(int(session_id))
+                        await self._kill_session(int(session_id))
         except StatementRefused as error:
             _log.warning("sessions of revoked users not terminated", required_privileges=_END_SESSIONS_PRIVILEGES)
             reason = "; ".join(error.messages)
             raise StatementRefused(f"end_sessions needs {_END_SESSIONS_PRIVILEGES}: {reason}") from None
 
-    async def _kill(self, session_id: int) -> None:
+    async def _kill_session(self, session_id: int) -> None:
         try:
             await self._query(f"KILL {session_id}")
         except Error as error:
-            if _code(error) != _NO_SUCH_SESSION:
+            if _get_error_code(error) != _NO_SUCH_SESSION:
                 raise
 
-    async def _accounts(self, names: str) -> list[tuple[str, str]] | None:
+    async def _query_accounts(self, names: str) -> list[tuple[str, str]] | None:
         """Return the (user, host) accounts with these names, or None if `mysql.user` is not readable."""
         try:
             rows = await self._query(f"SELECT user, host FROM mysql.user WHERE user IN ({names})")  # noqa: S608
         except Error as error:
-            if _code(error) in _NO_RIGHT:
+            if _get_error_code(error) in _NO_RIGHT:
                 return None
             raise
         return [(str(name), str(host)) for name, host in rows]
 
     async def marked(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
         """Return the users whose names start with `name_begin`, each with an empty mark."""
-        with _errors():
-            begins = f"LEFT(user, {len(name_begin)}) = {_text(name_begin)}"
+        with _translate_errors():
+            begins = f"LEFT(user, {len(name_begin)}) = {_quote_string(name_begin)}"
             rows = await self._query(f"SELECT DISTINCT user FROM mysql.user WHERE {begins} ORDER BY 1 LIMIT {limit}")  # noqa: S608
         await self._rest()
         return {str(name): "" for (name,) in rows}
 
     async def memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
         """Return pairs of these users and their roles, or none if the connection's user may not read them."""
-        names = ", ".join(_text(name) for name in usernames)
+        names = ", ".join(_quote_string(name) for name in usernames)
         user, role, table = (
             ("user", "role", "roles_mapping") if self._is_mariadb else ("to_user", "from_user", "role_edges")
         )
@@ -302,7 +307,7 @@ class MySQL:
 
     async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> MySQLSession:
         """Log in to the first reachable host."""
-        mode, tls = _wanted_tls(address.tls, tls)
+        mode, tls = _resolve_tls(address.tls, tls)
         for number, (host, port) in enumerate(address.hosts, 1):
             connection = _Connection(
                 host=host,
@@ -318,7 +323,7 @@ class MySQL:
             )
             connection.needs_tls, connection.server_name = mode not in {"disable", "prefer"}, tls.server_name
             try:
-                with _errors(username=username):
+                with _translate_errors(username=username):
                     await connection.open()
             except (OSError, SystemAway):
                 if number == len(address.hosts):
@@ -342,7 +347,7 @@ def _is_stateless(change: Change) -> bool:
     return all(command.startswith(_STATELESS_COMMANDS) for command in change.commands)
 
 
-def _wanted_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
+def _resolve_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
     """Resolve the TLS mode as Vault does.
 
     A configured certificate enables TLS regardless of the URL, and `tls_skip_verify` applies only in that case.
@@ -354,12 +359,12 @@ def _wanted_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
     return ("verify-full" if mode in {"disable", "prefer"} else mode), tls
 
 
-def _text(value: str) -> str:
+def _quote_string(value: str) -> str:
     """Quote a value as a string literal."""
     return quoted(value.replace("\\", "\\\\"), "'")
 
 
-def _is_bound(change: Change) -> bool:
+def _is_host_restricted(change: Change) -> bool:
     """Return whether the statements create a user that is restricted to specific hosts."""
     places = re.findall(
         rf"{re.escape(change.username)}['\"`]?\s*@\s*['\"`]?([^'\"`\s;,]*)", "\n".join(change.statements)
@@ -367,26 +372,26 @@ def _is_bound(change: Change) -> bool:
     return any(host != "%" for host in places)
 
 
-def _code(error: Error) -> int:
+def _get_error_code(error: Error) -> int:
     return int(error.args[0]) if error.args and isinstance(error.args[0], int) else 0
 
 
 @contextmanager
-def _errors(change: Change | None = None, username: str = "") -> Iterator[None]:
+def _translate_errors(change: Change | None = None, username: str = "") -> Iterator[None]:
     """Translate driver errors into ours, without statement values and without chaining the driver's exception."""
     raised: Exception | None = None
     try:
         yield
     except Error as error:
-        raised = error.__cause__ if isinstance(error.__cause__, OSError) else _meaning(error, change, username)
+        raised = error.__cause__ if isinstance(error.__cause__, OSError) else _convert_error(error, change, username)
     except (RuntimeError, AttributeError):
         raised = SystemAway("the connection was lost")  # the driver accessed a stream it had already closed
     if raised is not None:
         raise raised
 
 
-def _meaning(error: Error, change: Change | None, username: str) -> Exception:
-    code, said = _code(error), str(error.args[1]) if len(error.args) > 1 else type(error).__name__
+def _convert_error(error: Error, change: Change | None, username: str) -> Exception:
+    code, said = _get_error_code(error), str(error.args[1]) if len(error.args) > 1 else type(error).__name__
     asked = change or Change(username)
     text = f"Error {code}: {cleaned(said, asked.written, (asked.username, username), asked.secrets)}"
     if code in _AWAY:

@@ -114,7 +114,7 @@ class PostgreSQLSession:
     async def draft(self, change: Change, mark: str) -> None:
         """Run the statements and store the mark as a comment, without committing."""
         if not _ends_transaction(change):
-            await self._send(change, *_marked(change, mark))
+            await self._send(change, *_append_mark(change, mark))
             self._drafted = change
 
     async def make(self, change: Change, mark: str) -> None:
@@ -123,7 +123,7 @@ class PostgreSQLSession:
             await self._send(change, "COMMIT")
             return
         try:
-            await self._send(change, *_marked(change, mark), "COMMIT")
+            await self._send(change, *_append_mark(change, mark), "COMMIT")
         except StatementRefused as error:
             raise PartlyApplied(*error.messages) from None
 
@@ -133,7 +133,7 @@ class PostgreSQLSession:
             try:
                 await self._execute("\n;".join(statements))  # the newline terminates a trailing comment
             except PostgresError as error:
-                if not _is_away(error):
+                if not _is_unreachable(error):
                     await self._connection.execute(f"ROLLBACK; BEGIN; {_RESET}; COMMIT; {recovery}")
                 raise
 
@@ -199,7 +199,7 @@ class PostgreSQLSession:
         restore = f"{_RESET}; {_SETTINGS}; {_SHORT_LOCKS}"  # also restores the operator's search path
         statements = [text for removal in removals for text in (restore, *removal.change.statements)]
         try:
-            await self.finish([*statements, _RESET], change=_together(removals))
+            await self.finish([*statements, _RESET], change=_combine_removals(removals))
         except SystemAway:
             raise
         except (StatementRefused, Unavailable) as error:
@@ -259,7 +259,7 @@ class PostgreSQL:
                 user=login,
                 password=password,
                 database=address.database or username,
-                ssl=_tls(address.tls, tls),
+                ssl=_build_ssl_argument(address.tls, tls),
                 server_settings={"application_name": "strongroom", **dict(address.settings)},
                 target_session_attrs="read-write" if len(address.hosts) > 1 else "any",
                 statement_cache_size=0,  # a pooler may route each transaction to another server
@@ -274,7 +274,7 @@ class PostgreSQL:
 PLUGIN: Final[Plugin] = PostgreSQL()
 
 
-def _marked(change: Change, mark: str) -> tuple[str, ...]:
+def _append_mark(change: Change, mark: str) -> tuple[str, ...]:
     """Return the creation statements, followed by one that stores the mark as the role's comment."""
     comment = _MARK.format(name=quoted(change.username, '"'), mark=quoted(mark, "'"))
     return *change.statements, _RESET, _SETTINGS, comment
@@ -284,13 +284,13 @@ def _ends_transaction(change: Change) -> bool:
     return any(command.startswith(_ENDS_TRANSACTION) for command in change.commands)
 
 
-def _together(removals: Sequence[Removal]) -> Change:
+def _combine_removals(removals: Sequence[Removal]) -> Change:
     """Combine the text of several removals that error messages may quote."""
     changes = [removal.change for removal in removals]
     return Change("", written="\n".join((*(each.username for each in changes), *(each.written for each in changes))))
 
 
-def _tls(mode: str, files: TLSFiles) -> Any:
+def _build_ssl_argument(mode: str, files: TLSFiles) -> Any:
     """Return asyncpg's `ssl` argument for an `sslmode`."""
     if mode in {"allow", "prefer"} and not (files.authority or files.certificate):
         return mode
@@ -304,18 +304,18 @@ def _errors(change: Change | None = None, username: str = "") -> Iterator[None]:
     try:
         yield
     except PostgresError as error:
-        raised = _meaning(error, change, username)
+        raised = _convert_error(error, change, username)
     except (InterfaceError, InternalClientError, asyncio.IncompleteReadError) as error:
         raised = SystemAway(type(error).__name__)
     if raised is not None:
         raise raised
 
 
-def _is_away(error: PostgresError) -> bool:
+def _is_unreachable(error: PostgresError) -> bool:
     return str(error.sqlstate).startswith(_AWAY)
 
 
-def _meaning(error: PostgresError, change: Change | None, username: str) -> Exception:
+def _convert_error(error: PostgresError, change: Change | None, username: str) -> Exception:
     code = str(error.sqlstate)
     written, known, secrets = (
         ("", (username,), ()) if change is None else (change.written, (change.username,), change.secrets)
@@ -331,7 +331,7 @@ def _meaning(error: PostgresError, change: Change | None, username: str) -> Exce
         return StatementRefused(f"{text}; set password_authentication=password on the connection")
     if username and (refusal := _classify_login_error(error, said)):
         return refusal(text)
-    if _is_away(error):
+    if _is_unreachable(error):
         return SystemAway(text)
     if code in _BUSY:
         return Unavailable(text)

@@ -66,7 +66,7 @@ class Revocation:
     async def _revoke(self, *, ends_all_sessions: bool) -> RequestError | None:
         users, lockout_error = await self.lock_out(ends_all_sessions=ends_all_sessions)
         scripts = [await self._plan_for_owner(user) if user.owns_objects else self._plan_drop(user) for user in users]
-        error = await self._apply(scripts)
+        error = await self._apply_scripts(scripts)
         if error is None or lockout_error is None:
             return error
         return type(error)("; ".join(dict.fromkeys([*error.messages, *lockout_error.messages])))
@@ -102,8 +102,10 @@ class Revocation:
     async def _revoke_access(self, users: Sequence[User], *, as_grantor: bool) -> RequestError | None:
         """Run step 1. REVOKE removes only the grants of the role that runs it, or of the owner for a superuser."""
         session, oids = self._session, [user.oid for user in users]
-        statements = [f"ALTER ROLE {_name(user)} NOLOGIN PASSWORD NULL" for user in users if user.can_log_in]
-        statements += [f"ALTER ROLE {_name(user)} {user.attribute_resets}" for user in users if user.attribute_resets]
+        statements = [f"ALTER ROLE {_quote_name(user)} NOLOGIN PASSWORD NULL" for user in users if user.can_log_in]
+        statements += [
+            f"ALTER ROLE {_quote_name(user)} {user.attribute_resets}" for user in users if user.attribute_resets
+        ]
         if any(user.has_memberships for user in users):
             rows = await session.query(catalog.MEMBERSHIP_REVOCATIONS, oids, session.version >= GRANT_OPTIONS_VERSION)
             statements += [statement for (statement,) in rows]
@@ -112,22 +114,22 @@ class Revocation:
                 statements.append(statement)
                 if as_grantor:
                     statements.append(f"SET LOCAL ROLE {grantor}; {statement}; RESET ROLE")
-        return await self._apply(statements)
+        return await self._apply_scripts(statements)
 
-    async def _apply(self, scripts: Sequence[str]) -> RequestError | None:
+    async def _apply_scripts(self, scripts: Sequence[str]) -> RequestError | None:
         """Commit scripts together or, if that fails, each that succeeds alone. Return the first error."""
-        error = await self._try(scripts) if scripts else None
+        error = await self._try_statements(scripts) if scripts else None
         if error is None or len(scripts) == 1:
             return error
         errors: list[RequestError] = []
         for script in scripts:
-            if error := await self._try([script]):
+            if error := await self._try_statements([script]):
                 errors.append(error)
                 if sum(isinstance(each, Unavailable) for each in errors) == LOCK_TIMEOUTS_MAX:
                     break
         return errors[0] if errors else None
 
-    async def _try(self, statements: Sequence[str], ending: str = "COMMIT") -> RequestError | None:
+    async def _try_statements(self, statements: Sequence[str], ending: str = "COMMIT") -> RequestError | None:
         try:
             await self._session.finish(statements, ending)
         except SystemAway:
@@ -164,7 +166,9 @@ class Revocation:
         for user in users:
             terminate = f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = {user.oid}"  # noqa: S608
             # The rollback undoes the membership, but not the signal.
-            error = await self._try([terminate if user.can_be_signalled else _run_as(user, terminate)], "ROLLBACK")
+            error = await self._try_statements(
+                [terminate if user.can_be_signalled else _run_as(user, terminate)], "ROLLBACK"
+            )
             first_error = first_error or error
         return first_error
 
@@ -172,7 +176,7 @@ class Revocation:
 
     def _plan_drop(self, user: User) -> str:
         """Return the script that drops a user without objects. DROP OWNED removes default privileges and the like."""
-        drop_role, drop_owned = f"DROP ROLE {_name(user)}", f"DROP OWNED BY {_name(user)}"
+        drop_role, drop_owned = f"DROP ROLE {_quote_name(user)}", f"DROP OWNED BY {_quote_name(user)}"
         if not user.has_dependents:
             return drop_role
         return f"{drop_owned if user.is_inherited else _run_as(user, drop_owned)}; {drop_role}"
@@ -187,17 +191,17 @@ class Revocation:
             _log.warning("objects not reassigned to an administrator", user=user.name, reassign_to=new_owner)
         prefix = f"revoked-{user.oid}-"
         if user.name.startswith(prefix) or not user.is_powerless:
-            return f"DROP ROLE {_name(user)}"  # fails, with the server's list of what is left
+            return f"DROP ROLE {_quote_name(user)}"  # fails, with the server's list of what is left
         new_name = (prefix + user.name).encode()[:NAME_BYTES_MAX].decode(errors="ignore")
         _log.warning("revoked user owns objects and is kept without privileges", user=user.name, new_name=new_name)
-        return f"ALTER ROLE {_name(user)} RENAME TO " + quoted(new_name, '"')
+        return f"ALTER ROLE {_quote_name(user)} RENAME TO " + quoted(new_name, '"')
 
     def _plan_reassignment(self, user: User, new_owner: str, *, is_inherited: bool) -> str:
         """Return the script that reassigns a user's objects and drops the user.
 
         REASSIGN OWNED needs both owners' privileges, which a NOINHERIT administrator has only as the new owner.
         """
-        name = _name(user)
+        name = _quote_name(user)
         option = " WITH INHERIT TRUE" if self._session.version >= GRANT_OPTIONS_VERSION else ""
         if not is_inherited:
             preparation = f"GRANT {name} TO {new_owner}{option}; SET LOCAL ROLE {new_owner}; "
@@ -207,10 +211,10 @@ class Revocation:
         return f"{preparation}{reassignment}; RESET ROLE; DROP ROLE {name}"
 
 
-def _name(user: User) -> str:
+def _quote_name(user: User) -> str:
     return quoted(user.name, '"')
 
 
 def _run_as(user: User, statement: str) -> str:
     """Wrap a statement so that it runs as a user. Unlike inheritance, this works for a NOINHERIT administrator."""
-    return f"GRANT {_name(user)} TO CURRENT_USER; SET LOCAL ROLE {_name(user)}; {statement}; RESET ROLE"
+    return f"GRANT {_quote_name(user)} TO CURRENT_USER; SET LOCAL ROLE {_quote_name(user)}; {statement}; RESET ROLE"

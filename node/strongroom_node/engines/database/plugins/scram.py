@@ -26,8 +26,10 @@ def scram_verifier(password: str) -> str:
     salted = PBKDF2HMAC(SHA256(), 32, salt, ITERATIONS).derive(password.encode())  # twice as fast as hashlib's
     client_key, server_key = (hmac.digest(salted, name, "sha256") for name in (b"Client Key", b"Server Key"))
     stored_key = hashlib.sha256(client_key).digest()
-    return f"SCRAM-SHA-256${ITERATIONS}:{_text(salt)}${_text(stored_key)}:{_text(server_key)}"
+    return (
+        f"SCRAM-SHA-256${ITERATIONS}:{_encode_base64(salt)}${_encode_base64(stored_key)}:{_encode_base64(server_key)}"
+    )
 
 
-def _text(raw: bytes) -> str:
+def _encode_base64(raw: bytes) -> str:
     return base64.b64encode(raw).decode()
