@@ -48,7 +48,7 @@ def _update_root(before: Root | None, request: Request) -> Root:
     return root
 
 
-async def _configure(engine: AWSEngine, request: Request) -> Response | None:
+async def _write_root(engine: AWSEngine, request: Request) -> Response | None:
     await ROOT.change(engine, request, _update_root)
     await engine.system.retry_removals()
     return None
@@ -60,7 +60,7 @@ def _describe_root(root: Root) -> dict[str, Any]:
     return shown | ENTERPRISE_DEFAULTS | {"username_template": root.username_template or USERNAME_TEMPLATE}
 
 
-def _wanted_lease(_before: LeaseTimes | None, request: Request) -> LeaseTimes:
+def _parse_lease_times(_before: LeaseTimes | None, request: Request) -> LeaseTimes:
     for name in ("lease", "lease_max"):
         if not request.has(name):
             raise BadRequest(f"'{name}' is a required parameter")
@@ -89,7 +89,7 @@ PATHS = (
         "config/root",
         fields={**_ROOT_FIELDS, **ENTERPRISE_FIELDS},
         describe=_describe_root,
-        write=_configure,
+        write=_write_root,
         setting=False,  # the access key can be written only together with its secret key
         help="Configure the keys that make others.",
     ),
@@ -100,7 +100,7 @@ PATHS = (
             "lease_max": Duration("How long they last at most, with renewals."),
         },
         describe=_describe_lease,
-        decide=_wanted_lease,
+        decide=_parse_lease_times,
         help="Configure how long users last.",
     ),
 )

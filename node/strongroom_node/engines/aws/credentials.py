@@ -13,7 +13,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 
-async def _make(engine: AWSEngine, request: Request) -> Response | None:
+async def _issue_credentials(engine: AWSEngine, request: Request) -> Response | None:
     """Issue credentials of the role's type."""
     role, name = ROLES.find(engine, request), request.get("name")
     if role is None:
@@ -38,6 +38,13 @@ _FIELDS: Final = {
 }
 
 PATHS = tuple(
-    Path(f"{folder}/{{name}}", fields=_FIELDS, read=_make, update=_make, where=Where.ACTIVE, help="Make credentials.")
+    Path(
+        f"{folder}/{{name}}",
+        fields=_FIELDS,
+        read=_issue_credentials,
+        update=_issue_credentials,
+        where=Where.ACTIVE,
+        help="Make credentials.",
+    )
     for folder in ("creds", "sts")
 )

@@ -140,7 +140,7 @@ class AWSEngine(RootKeyEngine):
                 except AWSAway as error:
                     raise SystemAway(*error.messages) from None
                 except AWSRefused as error:
-                    if _is_our_fault(error) and root.access_key == self.root().access_key:
+                    if _is_root_credential_error(error) and root.access_key == self.root().access_key:
                         raise SystemRefused(describe_refusal(error)) from None
                     raise
 
@@ -202,7 +202,7 @@ def render_name(template: str, display_name: str, role: str, kind: str, now: flo
         raise BadRequest(f"username_template: {error}") from None
 
 
-def _is_our_fault(error: AWSRefused) -> bool:
+def _is_root_credential_error(error: AWSRefused) -> bool:
     """Return whether AWS rejected the root credentials, rather than the caller's parameters or MFA code."""
     return error.code in _OUR_FAULTS and not error.reason.startswith("MultiFactorAuthentication")
 

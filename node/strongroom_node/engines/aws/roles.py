@@ -39,7 +39,7 @@ _ARN: Final = re.compile(r"arn:[\w-]+:[\w-]*:[\w-]*:(\d{12}|aws)?:\S+", re.ASCII
 _USER_PATH: Final = re.compile(r"/([\x21-\x7e]{0,510}/)?")
 
 
-def _changed(before: Role | None, request: Request) -> Role:
+def _build_role(before: Role | None, request: Request) -> Role:
     """Apply a request's fields to a role. Raises BadRequest."""
     kind = request.fields.get("credential_type") or (before.credential_type if before else "")
     if not kind:
@@ -52,11 +52,11 @@ def _changed(before: Role | None, request: Request) -> Role:
     for name, kinds in _TYPES_OF.items():
         if getattr(role, name) and kind not in kinds:
             raise BadRequest(f"{name} is for credential_type {' and '.join(kinds)}, not for {kind}")
-    _check(role)
+    _validate_role(role)
     return role
 
 
-def _check(role: Role) -> None:
+def _validate_role(role: Role) -> None:
     if role.permissions_boundary_arn and not _ARN.fullmatch(role.permissions_boundary_arn):
         raise BadRequest(f"permissions_boundary_arn: {role.permissions_boundary_arn[:128]!r} is no ARN")
     if role.max_sts_ttl and role.default_sts_ttl > role.max_sts_ttl:
@@ -116,7 +116,7 @@ PATHS = ROLES.paths(
         "policy": Unsupported("it is the form of Vault before 0.11; use policy_document", deprecated=True),
         "arn": Unsupported("it is the form of Vault before 0.11; use role_arns or policy_arns", deprecated=True),
     },
-    decide=_changed,
+    decide=_build_role,
     describe=msgspec.structs.asdict,
     help="Manage roles.",
     list_help="List roles.",

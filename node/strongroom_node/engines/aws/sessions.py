@@ -32,12 +32,12 @@ async def make_session(engine: AWSEngine, request: Request, name: str, role: Rol
     seconds = str(max(SECONDS_MIN, int(intent.ttl)))
     try:
         if role.credential_type == ASSUMED_ROLE:
-            action, parameters = "AssumeRole", await _assumed_role(engine, request, name, role)
+            action, parameters = "AssumeRole", await _build_assume_role_parameters(engine, request, name, role)
         elif role.credential_type == FEDERATION_TOKEN:
             user = engine.generate_name(request, name, STS)
-            action, parameters = "GetFederationToken", {"Name": user} | await _policies(engine, role)
+            action, parameters = "GetFederationToken", {"Name": user} | await _collect_policies(engine, role)
         else:
-            action, parameters = "GetSessionToken", _second_factor(request, role)
+            action, parameters = "GetSessionToken", _build_mfa_parameters(request, role)
         answer = await engine.sts("make", action, DurationSeconds=seconds, **parameters)
     except AWSRefused as error:
         raise as_answer(error) from None
@@ -57,7 +57,7 @@ async def make_session(engine: AWSEngine, request: Request, name: str, role: Rol
     return response
 
 
-async def _assumed_role(engine: AWSEngine, request: Request, name: str, role: Role) -> dict[str, str]:
+async def _build_assume_role_parameters(engine: AWSEngine, request: Request, name: str, role: Role) -> dict[str, str]:
     arn = request.get("role_arn", "")
     if not arn:
         if len(role.role_arns) != 1:
@@ -65,17 +65,17 @@ async def _assumed_role(engine: AWSEngine, request: Request, name: str, role: Ro
         arn = role.role_arns[0]
     elif arn not in role.role_arns:
         raise BadRequest(f"role_arn {arn[:128]!r} not in allowed role arns for Vault role {name!r}")
-    parameters = {"RoleArn": arn, "RoleSessionName": _session_name(engine, request, name)}
+    parameters = {"RoleArn": arn, "RoleSessionName": _choose_session_name(engine, request, name)}
     if role.external_id:
         parameters["ExternalId"] = role.external_id
-    return parameters | tags(role.session_tags) | await _policies(engine, role)
+    return parameters | tags(role.session_tags) | await _collect_policies(engine, role)
 
 
-def _session_name(engine: AWSEngine, request: Request, name: str) -> str:
+def _choose_session_name(engine: AWSEngine, request: Request, name: str) -> str:
     return normalize_name(request.get("role_session_name", "")) or engine.generate_name(request, name, IAM)
 
 
-def _second_factor(request: Request, role: Role) -> dict[str, str]:
+def _build_mfa_parameters(request: Request, role: Role) -> dict[str, str]:
     """Return the MFA parameters if the role has an MFA device. Raises BadRequest if the code is missing."""
     code = request.get("mfa_code", "")
     if not role.mfa_serial_number:
@@ -85,7 +85,7 @@ def _second_factor(request: Request, role: Role) -> dict[str, str]:
     return {"SerialNumber": role.mfa_serial_number, "TokenCode": code}
 
 
-async def _policies(engine: AWSEngine, role: Role) -> dict[str, str]:
+async def _collect_policies(engine: AWSEngine, role: Role) -> dict[str, str]:
     """Return the session policy parameters, from the policies of the role and of its IAM groups."""
     documents = [role.policy_document] if role.policy_document else []
     arns = list(role.policy_arns)

@@ -59,7 +59,7 @@ def surplus(keys: Sequence[tuple[str, str]], current: str, most: int) -> list[st
     return oldest_first[: max(0, len(keys) - most + 1)]
 
 
-def _changed(before: StaticRole | None, request: Request) -> StaticRole:
+def _build_role(before: StaticRole | None, request: Request) -> StaticRole:
     """Apply a request's fields to a role. Raises BadRequest."""
     username = request.fields.get("username") or (before.username if before else "")
     if not username:
@@ -78,13 +78,13 @@ def _changed(before: StaticRole | None, request: Request) -> StaticRole:
 async def _write(engine: AWSEngine, request: Request) -> Response | None:
     """Create a role and its first key, or update the role's rotation settings."""
     name = STATIC_ROLES.key(request)
-    role = _changed(STATIC_ROLES.get(engine.view, name), request)
+    role = _build_role(STATIC_ROLES.get(engine.view, name), request)
     if not role.access_key:
         engine.system.connection().require()
-        await _ask(engine, "GetUser", role.username)
+        await _call_iam(engine, "GetUser", role.username)
     with engine.view.transaction() as tx:
         before = STATIC_ROLES.get(tx, name)
-        role = _changed(before, request)
+        role = _build_role(before, request)
         if any(other.username == role.username for key, other in STATIC_ROLES.all(tx).items() if key != name):
             raise BadRequest(f"another static role has the user {role.username}: they would delete each other's keys")
         STATIC_ROLES.put(tx, name, before, role)
@@ -97,12 +97,12 @@ async def _write(engine: AWSEngine, request: Request) -> Response | None:
         except Unavailable:
             raise  # the task retries
         except RequestError:
-            await _forget(engine, name)
+            await _delete_record(engine, name)
             raise
     return Response(data={"name": name, **_describe(role)})
 
 
-async def _forget(engine: AWSEngine, name: str) -> None:
+async def _delete_record(engine: AWSEngine, name: str) -> None:
     with engine.view.transaction() as tx:
         STATIC_ROLES.put(tx, name, STATIC_ROLES.get(tx, name), None)
         engine.system.schedule(tx, TASK.name, name, 0)
@@ -134,7 +134,7 @@ async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
     for key in surplus(keys, role.access_key, role.keys):
         await _delete_key(engine, role.username, key)
     await engine.system.require_active()
-    made = await _ask(engine, "CreateAccessKey", role.username)
+    made = await _call_iam(engine, "CreateAccessKey", role.username)
     access_key, secret_key = (made.findtext(f".//{{*}}{part}", "") for part in ("AccessKeyId", "SecretAccessKey"))
     with suppress(SystemAway):  # STS may be unreachable, and AWS returns the secret key only once
         # Readers get the previous key in the meantime.
@@ -161,7 +161,7 @@ async def _delete(engine: AWSEngine, request: Request) -> Response | None:
         if role is not None:
             for key in filter(None, (role.access_key, role.previous_key)):
                 await _delete_key(engine, role.username, key)
-            await _forget(engine, STATIC_ROLES.key(request))
+            await _delete_record(engine, STATIC_ROLES.key(request))
     return None
 
 
@@ -175,7 +175,7 @@ async def _delete_key(engine: AWSEngine, username: str, key: str) -> None:
             raise as_answer(error) from None
 
 
-async def _ask(engine: AWSEngine, action: str, username: str) -> ET.Element:
+async def _call_iam(engine: AWSEngine, action: str, username: str) -> ET.Element:
     try:
         return await engine.iam("rotate", action, UserName=username)
     except AWSRefused as error:

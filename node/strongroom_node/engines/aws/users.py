@@ -59,14 +59,14 @@ async def make_user(engine: AWSEngine, request: Request, name: str, role: Role) 
     is_made = False
     try:
         for action, parameters in calls_for(user, name, role):
-            answer = await _do(engine, intent, action, parameters)
+            answer = await _send_creation_call(engine, intent, action, parameters)
             is_made = True
     except Unavailable:
         raise  # the outcome of the call is unknown
     except (AWSRefused, RequestError) as error:
         with suppress(AWSRefused, RequestError):  # on failure, the intent revokes the user later
             if is_made:
-                await _remove(engine, user, made_at)
+                await _delete_user(engine, user, made_at)
             await intent.drop()
         raise as_answer(error) from None
     key = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
@@ -74,7 +74,7 @@ async def make_user(engine: AWSEngine, request: Request, name: str, role: Role) 
     return await intent.settle({**shown, "security_token": None, "session_token": None})
 
 
-async def _do(engine: AWSEngine, intent: Intent, action: str, parameters: dict[str, str]) -> ET.Element:
+async def _send_creation_call(engine: AWSEngine, intent: Intent, action: str, parameters: dict[str, str]) -> ET.Element:
     """Send one creation call, retrying for a few seconds while the new user is not yet visible."""
     for pause in HIDDEN_PAUSES:
         await intent.check()
@@ -136,17 +136,17 @@ _OWN_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
 """Credentials that a user may have created for itself, in addition to a console password."""
 
 
-async def _remove(engine: AWSEngine, user: str, made_at: float) -> None:
+async def _delete_user(engine: AWSEngine, user: str, made_at: float) -> None:
     """Delete a user and everything attached to it. Raises Unavailable while a new user may not be visible yet."""
     for attachment in _OUR_ATTACHMENTS:
-        await _detach(engine, user, attachment)
+        await _remove_attachments(engine, user, attachment)
     try:
-        is_deleted = await _delete(engine, "DeleteUser", UserName=user)
+        is_deleted = await _delete_if_exists(engine, "DeleteUser", UserName=user)
     except AWSRefused as error:
         if error.code != "DeleteConflict":
             raise
         await _delete_own_credentials(engine, user)
-        is_deleted = await _delete(engine, "DeleteUser", UserName=user)
+        is_deleted = await _delete_if_exists(engine, "DeleteUser", UserName=user)
     if not is_deleted and engine.system.now() < made_at + HIDDEN_SECONDS:
         raise Unavailable("AWS may not show the new user yet")
 
@@ -157,13 +157,13 @@ async def _delete_own_credentials(engine: AWSEngine, user: str) -> None:
     The permissions for these calls are optional: without one, DeleteUser reports what remains.
     """
     with suppress(AWSRefused, SystemRefused):
-        await _delete(engine, "DeleteLoginProfile", UserName=user)
+        await _delete_if_exists(engine, "DeleteLoginProfile", UserName=user)
     for attachment in _OWN_CREDENTIALS:
         with suppress(AWSRefused, SystemRefused):
-            await _detach(engine, user, attachment)
+            await _remove_attachments(engine, user, attachment)
 
 
-async def _detach(engine: AWSEngine, user: str, attachment: _Attachment) -> None:
+async def _remove_attachments(engine: AWSEngine, user: str, attachment: _Attachment) -> None:
     list_action, id_path, remove_action, parameter = attachment
     try:
         members = await engine.list_iam("remove", list_action, UserName=user)
@@ -172,10 +172,10 @@ async def _detach(engine: AWSEngine, user: str, attachment: _Attachment) -> None
             raise
         return
     for member in members:
-        await _delete(engine, remove_action, UserName=user, **{parameter: member.findtext(id_path, "")})
+        await _delete_if_exists(engine, remove_action, UserName=user, **{parameter: member.findtext(id_path, "")})
 
 
-async def _delete(engine: AWSEngine, action: str, **parameters: str) -> bool:
+async def _delete_if_exists(engine: AWSEngine, action: str, **parameters: str) -> bool:
     """Send a deletion call, and return whether its target existed."""
     try:
         await engine.iam("remove", action, **parameters)
@@ -188,7 +188,7 @@ async def _delete(engine: AWSEngine, action: str, **parameters: str) -> bool:
 
 async def _revoke(engine: AWSEngine, request: Request) -> Response | None:
     try:
-        await _remove(engine, request.secret_data["username"], request.secret_data["made_at"])
+        await _delete_user(engine, request.secret_data["username"], request.secret_data["made_at"])
     except AWSRefused as error:
         raise UpstreamFailed(describe_refusal(error)) from None
     return None
