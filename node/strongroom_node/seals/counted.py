@@ -31,12 +31,12 @@ class CountedSeal:
 
     async def wrap(self, key: bytes) -> bytes:
         """Wrap a key, and record the call as `encrypt`."""
-        with self._counted("encrypt"):
+        with self._measure_call("encrypt"):
             return await self._seal.wrap(key)
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
         """Unwrap a blob, and record the call as `decrypt`."""
-        with self._counted("decrypt"):
+        with self._measure_call("decrypt"):
             return await self._seal.unwrap(blob)
 
     def is_current(self, blob: bytes) -> bool:
@@ -52,7 +52,7 @@ class CountedSeal:
         await self._seal.run()
 
     @contextmanager
-    def _counted(self, operation: str) -> Iterator[None]:
+    def _measure_call(self, operation: str) -> Iterator[None]:
         began, is_failed = self._clock(), True
         try:
             yield

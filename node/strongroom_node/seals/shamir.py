@@ -30,11 +30,11 @@ class ShamirSeal:
 
     async def wrap(self, key: bytes) -> bytes:
         """Encrypt `key` with AES-256-GCM and the unseal key. Raises SealUnavailable without the unseal key."""
-        return seal_envelope(self._required(), KEY_ID, key)
+        return seal_envelope(self._require_key(), KEY_ID, key)
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
         """Decrypt a blob. Raises UnwrapFailed if the key shares were wrong."""
-        return SecretBytes(open_envelope(self._required(), blob))
+        return SecretBytes(open_envelope(self._require_key(), blob))
 
     def is_current(self, blob: bytes) -> bool:
         """Return whether a Shamir seal wrapped the blob; there is only one key at a time."""
@@ -47,7 +47,7 @@ class ShamirSeal:
     async def run(self) -> None:
         """Do nothing: this seal has no background work."""
 
-    def _required(self) -> bytes:
+    def _require_key(self) -> bytes:
         if self._key is None:
             raise SealUnavailable("the unseal key is with its share holders")
         return self._key.reveal()

@@ -73,7 +73,7 @@ def read_key(setting: str, value: str, environment: Mapping[str, str] | None = N
         raw = os.fsencode(found)
     else:
         raw = value.encode()
-    key = _decode(raw)
+    key = _decode_key(raw)
     if key is None:
         raise SealConfigInvalid(
             f'seal "static": {setting} must be a 32-byte key: raw, in hexadecimal or in base64{_suggest_fix(value)}'
@@ -118,7 +118,7 @@ def _read_file(setting: str, path: Path) -> bytes:
         raise SealConfigInvalid(f'seal "static": {setting}: cannot read {path}: {reason}') from None
 
 
-def _decode(raw: bytes) -> bytes | None:
+def _decode_key(raw: bytes) -> bytes | None:
     if len(raw) == KEY_BYTES:
         return raw
     text = raw.rstrip(b"\r\n")

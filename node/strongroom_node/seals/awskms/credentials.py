@@ -44,7 +44,7 @@ class Credentials:
         if not settings.role_arn:
             return self._own()
         if self._taken is None or self._taken.ends - self._now() < _AGAIN_SECONDS:
-            self._taken = await self._take_role(connection)
+            self._taken = await self._assume_role(connection)
         return self._taken.arguments
 
     def _own(self) -> dict[str, str]:
@@ -54,7 +54,7 @@ class Credentials:
         own = {"aws_access_key_id": settings.access_key, "aws_secret_access_key": settings.secret_key}
         return own | ({"aws_session_token": settings.session_token} if settings.session_token else {})
 
-    async def _take_role(self, connection: dict[str, Any]) -> _Taken:
+    async def _assume_role(self, connection: dict[str, Any]) -> _Taken:
         settings = self._settings
         role = {"RoleArn": settings.role_arn, "RoleSessionName": settings.role_session_name}
         if settings.web_identity_token_file:

@@ -52,14 +52,14 @@ _CODE_CHARACTERS_MAX: Final = 64
 def failure(operation: str, error: Exception) -> SealError:
     """Return the seal error for an exception from an AWS operation such as `Encrypt`."""
     if isinstance(error, exceptions.ClientError):
-        return _answered(error)
+        return _classify_error_response(error)
     for kinds, meaning, words in _UNANSWERED:
         if isinstance(error, kinds):
             return meaning(words)
     return SealUnavailable(f"{operation} failed: {type(error).__name__}")
 
 
-def _answered(error: exceptions.ClientError) -> SealError:
+def _classify_error_response(error: exceptions.ClientError) -> SealError:
     operation = error.operation_name  # may be a preparatory call, such as AssumeRole
     code = str(error.response.get("Error", {}).get("Code", ""))[:_CODE_CHARACTERS_MAX]
     status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)

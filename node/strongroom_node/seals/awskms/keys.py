@@ -46,8 +46,10 @@ class AWSKeys:
         The result's key ID is the ARN of the key itself, even if an alias is configured. Pointing the alias at another
         key therefore makes earlier blobs not current.
         """
-        answer = await self._call("Encrypt", KeyId=self._settings.key_id, Plaintext=data_key, EncryptionContext=CONTEXT)
-        return WrappedKey(_value(answer, "KeyId", str), _value(answer, "CiphertextBlob", bytes))
+        answer = await self._call_kms(
+            "Encrypt", KeyId=self._settings.key_id, Plaintext=data_key, EncryptionContext=CONTEXT
+        )
+        return WrappedKey(_require_field(answer, "KeyId", str), _require_field(answer, "CiphertextBlob", bytes))
 
     async def decrypt(self, wrapped: WrappedKey) -> bytes:
         """Decrypt a data key. Raises UnwrapFailed, SealUnavailable or SealRefused.
@@ -56,23 +58,23 @@ class AWSKeys:
         attacker with write access to the disk could make the node use the attacker's key. The key may differ from the
         configured one, for example after an alias has changed, but it must belong to the same account.
         """
-        if not account_of(wrapped.key_id) or account_of(wrapped.key_id) != await self._own_account():
+        if not account_of(wrapped.key_id) or account_of(wrapped.key_id) != await self._resolve_account():
             raise UnwrapFailed("the stored key was wrapped by a key of another AWS account")
-        answer = await self._call(
+        answer = await self._call_kms(
             "Decrypt", KeyId=wrapped.key_id, CiphertextBlob=wrapped.ciphertext, EncryptionContext=CONTEXT
         )
-        return _value(answer, "Plaintext", bytes)
+        return _require_field(answer, "Plaintext", bytes)
 
     async def run(self) -> None:
         """Do nothing: roles are assumed again on demand."""
 
-    async def _own_account(self) -> str:
+    async def _resolve_account(self) -> str:
         if not self._account:
-            answer = await self._call("DescribeKey", KeyId=self._settings.key_id)
+            answer = await self._call_kms("DescribeKey", KeyId=self._settings.key_id)
             self._account = account_of(str(answer.get("KeyMetadata", {}).get("Arn", "")))
         return self._account
 
-    async def _call(self, operation: str, *, KeyId: str, **parameters: Any) -> dict[str, Any]:  # noqa: N803 -- AWS' name
+    async def _call_kms(self, operation: str, *, KeyId: str, **parameters: Any) -> dict[str, Any]:  # noqa: N803 -- AWS' name
         """Call KMS with a new client. Calls are rare, so no client needs to be kept alive or closed later."""
         try:
             async with asyncio.timeout(CALL_SECONDS_MAX):
@@ -100,7 +102,7 @@ class AWSKeys:
         return f"{self._settings.key_id} in {self._settings.region or 'its region'}"
 
 
-def _value(answer: dict[str, Any], name: str, kind: type[V]) -> V:
+def _require_field(answer: dict[str, Any], name: str, kind: type[V]) -> V:
     value = answer.get(name)
     if not isinstance(value, kind):
         raise SealUnavailable("the answer is not of AWS KMS")

@@ -68,7 +68,7 @@ class TransitClient:
         return await ask(
             "POST",
             url,
-            headers=self._headers(),
+            headers=self._build_headers(),
             body=msgspec.json.encode(body),
             tls=settings.tls,
             server_name=settings.tls_server_name,
@@ -76,7 +76,7 @@ class TransitClient:
             bytes_max=ANSWER_BYTES_MAX,
         )
 
-    def _headers(self) -> dict[str, str]:
+    def _build_headers(self) -> dict[str, str]:
         settings = self._settings
         headers = {"Content-Type": "application/json", "X-Vault-Request": "true"}
         if settings.token:
@@ -95,7 +95,7 @@ class TransitClient:
             if answer is None:
                 raise SealUnavailable("the answer is not a transit engine's")
             return answer
-        words = "" if answer is None else self._words(answer.errors or [])
+        words = "" if answer is None else self._format_errors(answer.errors or [])
         told = f"the server answers {status}{words}"
         match status:
             case 400:
@@ -108,7 +108,7 @@ class TransitClient:
                 raise SealUnavailable(told)
         raise SealRefused(told)
 
-    def _words(self, errors: list[str]) -> str:
+    def _format_errors(self, errors: list[str]) -> str:
         """Format the server's errors as one line of bounded length, with the token redacted."""
         text = "; ".join(" ".join(error.split()) for error in errors)
         if self._settings.token:

@@ -28,7 +28,7 @@ class TransitKeys:
             answer = await self._client.post(self._settings.path("encrypt"), {"plaintext": plaintext})
         except CallRefused as error:
             raise SealRefused(str(error)) from None
-        ciphertext = _text(answer.data, "ciphertext")
+        ciphertext = _require_string(answer.data, "ciphertext")
         found = _CIPHERTEXT.match(ciphertext)
         if found is None:
             raise SealUnavailable(_NOT_TRANSIT)
@@ -49,7 +49,7 @@ class TransitKeys:
         except CallRefused as error:
             raise UnwrapFailed(str(error)) from None
         try:
-            return base64.b64decode(_text(answer.data, "plaintext"), validate=True)
+            return base64.b64decode(_require_string(answer.data, "plaintext"), validate=True)
         except ValueError:
             raise SealUnavailable(_NOT_TRANSIT) from None
 
@@ -64,7 +64,7 @@ class TransitKeys:
         return f"{settings.mount_path}/{settings.key_name} at {settings.address}"
 
 
-def _text(data: dict[str, Any] | None, name: str) -> str:
+def _require_string(data: dict[str, Any] | None, name: str) -> str:
     value = (data or {}).get(name)
     if not isinstance(value, str):
         raise SealUnavailable(_NOT_TRANSIT)

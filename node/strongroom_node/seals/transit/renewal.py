@@ -59,7 +59,7 @@ class Renewal:
                 else:
                     log.warning("token of the seal is not renewed", reason=str(error))
                 return
-            lease, is_renewable = _lease(answer)
+            lease, is_renewable = _parse_lease(answer)
             seconds = pause_seconds(lease, is_renewable=is_renewable)
             if seconds is None:
                 if lease > 0:
@@ -71,7 +71,7 @@ class Renewal:
             await self._pause(seconds)
 
 
-def _lease(answer: TransitAnswer) -> tuple[float, bool]:
+def _parse_lease(answer: TransitAnswer) -> tuple[float, bool]:
     """Return the token's TTL in seconds, and whether it is renewable."""
     auth = answer.auth or {}
     seconds = auth.get("lease_duration")

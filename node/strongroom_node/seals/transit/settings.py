@@ -33,7 +33,7 @@ class TransitSettings:
 
 def read_settings(stanza: Stanza) -> TransitSettings:
     """Parse the stanza and load its TLS files, which are never reloaded. Raises SealConfigInvalid."""
-    address = _address(stanza)
+    address = _parse_address(stanza)
     mount_path = stanza.required("mount_path").strip("/")
     if not mount_path or ".." in mount_path.split("/"):
         raise stanza.invalid("mount_path is not the path of a mount")
@@ -49,12 +49,12 @@ def read_settings(stanza: Stanza) -> TransitSettings:
         namespace=namespace,
         key_id_prefix=stanza.text("key_id_prefix"),
         is_renewed=not stanza.flag("disable_renewal"),
-        tls=_tls(stanza) if address.startswith("https:") else None,
+        tls=_build_tls_context(stanza) if address.startswith("https:") else None,
         tls_server_name=stanza.text("tls_server_name"),
     )
 
 
-def _address(stanza: Stanza) -> str:
+def _parse_address(stanza: Stanza) -> str:
     address = stanza.required("address").rstrip("/")
     try:
         parts = urlsplit(address)
@@ -68,7 +68,7 @@ def _address(stanza: Stanza) -> str:
     return f"{parts.scheme}://{parts.netloc}{parts.path}"
 
 
-def _tls(stanza: Stanza) -> ssl.SSLContext:
+def _build_tls_context(stanza: Stanza) -> ssl.SSLContext:
     """Build a context for TLS 1.2 or later. A configured CA replaces the system's CAs."""
     ca_file, certificate, key = (stanza.text(name) for name in _TLS_FILES)
     if bool(certificate) != bool(key):
