@@ -63,13 +63,13 @@ class Answers:
         self._store = store
         self._locks_memory = locks_memory
         self._kinds: dict[str, Callable[[Process, bytes], Awaitable[Reply]]] = {
-            REQUEST[KIND]: self._request,
-            TELL[KIND]: self._tell,
+            REQUEST[KIND]: self._handle_request,
+            TELL[KIND]: self._handle_local_request,
             ORDERS[KIND]: self._order,
-            ROOT_KEY[KIND]: self._tell_root_key,
-            SETTINGS[KIND]: self._set,
-            REPORT[KIND]: self._hear,
-            RECORDS[KIND]: self._keep,
+            ROOT_KEY[KIND]: self._send_root_key,
+            SETTINGS[KIND]: self._send_settings,
+            REPORT[KIND]: self._record_report,
+            RECORDS[KIND]: self._store_audit_records,
         }
 
     async def answer(self, process: "Process", forwarded: Forwarded) -> Reply:
@@ -94,12 +94,12 @@ class Answers:
 
     # --- handlers by message kind
 
-    async def _request(self, _process: "Process", payload: bytes) -> Reply:
+    async def _handle_request(self, _process: "Process", payload: bytes) -> Reply:
         request = decode_request(payload, leave)
         answer = of_response(request.id, await self._core.traffic.handle(request))
         return encode_answer(answer, request.index)
 
-    async def _tell(self, _process: "Process", payload: bytes) -> Reply:
+    async def _handle_local_request(self, _process: "Process", payload: bytes) -> Reply:
         number, method, headers, path, query, body = msgpack.decode(
             payload, type=tuple[int, str, dict[str, str], str, str, bytes]
         )
@@ -114,22 +114,22 @@ class Answers:
             core.parts.barrier.keys.root_key(),
             self._store,
             told_core(core.config),
-            self._settings(),
+            self._collect_settings(),
             self._locks_memory(),
         )
         return Reply({}, msgpack.encode(orders))
 
-    async def _tell_root_key(self, _process: "Process", _payload: bytes) -> Reply:
+    async def _send_root_key(self, _process: "Process", _payload: bytes) -> Reply:
         """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process also awaits it."""
         return Reply({}, self._core.parts.barrier.keys.successor())
 
-    async def _set(self, _process: "Process", _payload: bytes) -> Reply:
-        return Reply({}, msgpack.encode(self._settings()))
+    async def _send_settings(self, _process: "Process", _payload: bytes) -> Reply:
+        return Reply({}, msgpack.encode(self._collect_settings()))
 
-    def _settings(self) -> Settings:
+    def _collect_settings(self) -> Settings:
         return Settings([told_listener(listener.settings) for listener in self._listeners], self._log.number_of_any)
 
-    async def _keep(self, _process: "Process", payload: bytes) -> Reply:
+    async def _store_audit_records(self, _process: "Process", payload: bytes) -> Reply:
         """Store a worker's audit records in the node's spool."""
         try:
             await self._core.parts.audit.keeper.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
@@ -137,7 +137,7 @@ class Answers:
             return Reply({LOST: shorten(str(error))}, b"")
         return _DONE
 
-    async def _hear(self, process: "Process", payload: bytes) -> Reply:
+    async def _record_report(self, process: "Process", payload: bytes) -> Reply:
         """Add a worker's report to the node's metrics and in-flight requests."""
         report = msgpack.decode(payload, type=Report)
         process.silence, process.in_flight = 0, report.in_flight

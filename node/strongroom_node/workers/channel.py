@@ -62,10 +62,10 @@ class Channel:
                 self.close()
                 self._ended()
                 return
-            self._received(message, _own(handed))
+            self._received(message, _adopt_socket(handed))
 
 
-def _own(handed: list[int]) -> socket.socket | None:
+def _adopt_socket(handed: list[int]) -> socket.socket | None:
     for further in handed[1:]:
         os.close(further)
     if not handed:

@@ -120,19 +120,19 @@ def make_inner(mirror: Mirror, config: CoreConfig, sender: InsideSender, tally: 
 
     settings = Settings(mirror.barrier)
     audit = AuditBroker(DeviceTable(mirror.barrier), SentRecords(keep), partial(settings.read, "audited-headers"))
-    parts = make_parts(mirror.barrier, config, settings, audit, tally, buckets, _refuse)
-    parts.plugins.provide(_elsewhere(system_type(parts, None)))
-    pipeline = Pipeline(parts, Logins(parts), _refuse)
+    parts = make_parts(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active)
+    parts.plugins.provide(_route_to_core(system_type(parts, None)))
+    pipeline = Pipeline(parts, Logins(parts), _raise_not_active)
     gateway = InnerGateway(mirror.log, pipeline.handle, parts, forward)
     mirror.log.on_replaced.append(parts.router.forget)
     return Inner(parts, Traffic(parts, mirror.log, pipeline.handle, gateway), gateway, mirror.log.look)
 
 
-async def _refuse() -> None:
+async def _raise_not_active() -> None:
     raise NotActive("the core process answers this path")
 
 
-def _elsewhere(kind: EngineType) -> EngineType:
+def _route_to_core(kind: EngineType) -> EngineType:
     """Adapt `sys/` to a worker: paths that need the node's status or in-memory state go to the core process."""
     paths = (path if path.where is Where.ANY else replace(path, where=Where.ACTIVE) for path in kind.paths)
     return replace(kind, paths=tuple(paths))
@@ -188,9 +188,9 @@ class InnerResponder(Responder):
     ) -> Coroutine[Any, Any, Answer]:
         """Forward a request for a node-local endpoint to the core process."""
         headers = {name: head.headers[name] for name in ("Accept", "Content-Type") if name in head.headers}
-        return self._described(msgpack.encode((self._number, head.method, headers, path, query, body)))
+        return self._forward_local_request(msgpack.encode((self._number, head.method, headers, path, query, body)))
 
-    async def _described(self, asked: bytes) -> Answer:
+    async def _forward_local_request(self, asked: bytes) -> Answer:
         try:
             return await self._gateway.send(TELL, asked)
         except Exception as error:  # noqa: BLE001 -- the HTTP edge: every error becomes a response

@@ -48,15 +48,15 @@ class Pool:
         self._processes: list[Process] = []
         self._dealt = 0
         self._tasks: set[asyncio.Task[None]] = set()
-        core.cluster.when_changed(self._note_standing)
+        core.cluster.when_changed(self._publish_standing)
 
     async def run(self) -> None:
         """Keep the configured number of workers running. On cancellation, seal them all before returning."""
         await self.may_begin.wait()
         await asyncio.sleep(BEGIN_SECONDS)
-        self._note_standing()
+        self._publish_standing()
         try:
-            await asyncio.gather(*(self._keep() for _ in range(self._count)))
+            await asyncio.gather(*(self._supervise_slot() for _ in range(self._count)))
         finally:
             self._board.standing = -1
             processes, self._processes = self._processes, []
@@ -96,7 +96,7 @@ class Pool:
         client.close()
         return True
 
-    async def _keep(self) -> None:
+    async def _supervise_slot(self) -> None:
         """Run one worker, and replace it with backoff whenever it exits."""
         pause = PAUSE_SECONDS
         while self.may_begin.is_set():
@@ -105,15 +105,15 @@ class Pool:
             except OSError as error:
                 _log.error("worker not started", reason=error.strerror)
             else:
-                await self._look_after(process)
+                await self._monitor_worker(process)
                 pause = PAUSE_SECONDS if process.has_served else min(2 * pause, PAUSE_SECONDS_MAX)
             if self.may_begin.is_set():
                 await asyncio.sleep(pause)
 
-    async def _look_after(self, process: Process) -> None:
+    async def _monitor_worker(self, process: Process) -> None:
         """Monitor a worker until it exits, and kill it if it stops reporting."""
         self._processes.append(process)
-        attending = asyncio.get_running_loop().create_task(self._attend(process))
+        attending = asyncio.get_running_loop().create_task(self._serve_worker(process))
         self._tasks.add(attending)
         attending.add_done_callback(self._tasks.discard)
         while not attending.done():
@@ -126,12 +126,12 @@ class Pool:
         if self.may_begin.is_set():
             _log.warning("worker ended, another one follows", pid=process.pid)
 
-    async def _attend(self, process: Process) -> None:
+    async def _serve_worker(self, process: Process) -> None:
         """Serve a worker until it exits, then release its LMDB reader slots. This task outlives a canceled monitor."""
         await process.run()
         self._backend.forget_dead_readers()
 
-    def _note_standing(self) -> None:
+    def _publish_standing(self) -> None:
         """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""
         core = self._core
         is_certain = core.cluster.is_alone and not core.parts.barrier.is_sealed

@@ -61,7 +61,7 @@ class Process:
         finally:
             theirs.close()
             requests.close()
-        self._channel = Channel(ours, self._received, self._gone)
+        self._channel = Channel(ours, self._handle_message, self._handle_disconnect)
 
     @property
     def pid(self) -> int:
@@ -108,18 +108,18 @@ class Process:
         """Kill the worker immediately."""
         self._process.kill()
 
-    def _gone(self) -> None:
+    def _handle_disconnect(self) -> None:
         """Clean up after the worker has exited or closed its channel."""
         self.is_ready = False
         self.kill()
         self._has_sealed.set()
         self._ended.set()
 
-    def _received(self, message: bytes, handed: socket.socket | None) -> None:
+    def _handle_message(self, message: bytes, handed: socket.socket | None) -> None:
         if handed is not None:
             self._answers.take_back(message, handed)
         elif message == QUESTION:
-            self._receiver.own(self._prove())
+            self._receiver.own(self._confirm_read_index())
         elif message == READY:
             self.is_ready = self.has_served = True
             _log.info("worker serves", pid=self.pid)
@@ -128,7 +128,7 @@ class Process:
         else:
             self._answers.write(self, message)
 
-    async def _prove(self) -> None:
+    async def _confirm_read_index(self) -> None:
         """Confirm a read index for all requests that are waiting in the worker."""
         try:
             await self._log.read_index()

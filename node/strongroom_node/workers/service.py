@@ -64,7 +64,7 @@ class Service:
     def __init__(self, own: socket.socket, requests: socket.socket, board: Board) -> None:
         """Initialize the worker. `own` is the channel's socket, and `requests` is the socket for forwarding."""
         self._sender = InsideSender(requests)
-        self._channel = Channel(own, self._received, self._orphaned)
+        self._channel = Channel(own, self._handle_message, self._exit_as_orphan)
         self._questions = Questions(partial(self._channel.send, QUESTION))
         self._log = SentLog(self._channel.send)
         self._tally = Tally()
@@ -104,7 +104,7 @@ class Service:
         self._mirror = mirror
         self._inner = inner = make_inner(mirror, orders.core, self._sender, self._tally, self._board.buckets)
         for number, told in enumerate(orders.settings.listeners):
-            responder = InnerResponder(inner, listener_of(told), number, partial(self._give_back, number))
+            responder = InnerResponder(inner, listener_of(told), number, partial(self._return_connection, number))
             listener = Listener(responder)
             listener.attend()
             self._listeners.append(listener)
@@ -113,14 +113,14 @@ class Service:
 
     async def _serve(self) -> None:
         self._background.start("look", self._look)
-        self._background.start("report", self._report)
+        self._background.start("report", self._report_periodically)
         tuning.settle()
         self._channel.send(READY)
         seconds, idle_seconds = await self._leaves
         await asyncio.gather(*(listener.drain(seconds, idle_seconds) for listener in self._listeners))
         if self._inner is not None:
             await self._inner.parts.router.close()
-        await self._tell()
+        await self._send_report()
 
     def _lock_memory(self, store: Path) -> None:
         try:
@@ -137,10 +137,10 @@ class Service:
             self._mirror.log.look()
             trim_seconds = self._mirror.backend.trim()
             if self._mirror.barrier.keys.is_behind:
-                await self._inherit(self._mirror.barrier)
+                await self._fetch_root_key(self._mirror.barrier)
             await asyncio.sleep(min(LOOK_SECONDS, trim_seconds))
 
-    async def _inherit(self, barrier: Barrier) -> None:
+    async def _fetch_root_key(self, barrier: Barrier) -> None:
         """Fetch the next root key. Until it arrives, the core process serves the data encrypted under it."""
         try:
             answer = await self._sender.forward("", "", ROOT_KEY, b"", ASK_SECONDS_MAX)
@@ -159,19 +159,19 @@ class Service:
             _log.warning("worker cannot follow a change of keys", reason=str(error))
             self._seal()
 
-    async def _report(self) -> None:
+    async def _report_periodically(self) -> None:
         while True:
             await asyncio.sleep(REPORT_SECONDS)
-            await self._tell()
+            await self._send_report()
 
-    async def _tell(self) -> None:
+    async def _send_report(self) -> None:
         in_flight = {} if self._inner is None else self._inner.traffic.in_flight()
         try:
             await self._sender.forward("", "", REPORT, msgpack.encode(self._tally.report(in_flight)), ASK_SECONDS_MAX)
         except ClusterError as error:
             _log.debug("no report", error=type(error).__name__)
 
-    async def _renew(self) -> None:
+    async def _reload_settings(self) -> None:
         """Fetch and apply the current settings. Certificates are always reloaded."""
         answer = await self._sender.forward("", "", SETTINGS, b"", ASK_SECONDS_MAX)
         settings = msgpack.decode(answer.payload, type=Settings)
@@ -185,32 +185,32 @@ class Service:
 
     # --- messages from the core process
 
-    def _received(self, message: bytes, client: socket.socket | None) -> None:
+    def _handle_message(self, message: bytes, client: socket.socket | None) -> None:
         if client is not None:
             number, peer = read_connection(message)
             self._listeners[number].welcome(client, peer)
         elif message == NEWS:
-            self._background.start("settings", self._renew)
+            self._background.start("settings", self._reload_settings)
         elif message == SEAL:
             self._seal()
             self._channel.send(SEAL)
         elif message[:1] == b"a":
             self._questions.answered(ERA.unpack(message)[1])
         elif message[:1] == b"l":
-            self._leave(*LEAVE.unpack(message)[1:])
+            self._request_exit(*LEAVE.unpack(message)[1:])
 
     def _seal(self) -> None:
         if self._mirror is not None:
             self._mirror.barrier.seal()
-        self._leave(SEALED_SECONDS, 0.0)
+        self._request_exit(SEALED_SECONDS, 0.0)
 
-    def _leave(self, seconds: float, idle_seconds: float) -> None:
+    def _request_exit(self, seconds: float, idle_seconds: float) -> None:
         if not self._leaves.done():
             self._leaves.set_result((seconds, idle_seconds))
 
-    def _give_back(self, listener: int, client: socket.socket, peer: Peer) -> bool:
+    def _return_connection(self, listener: int, client: socket.socket, peer: Peer) -> bool:
         return self._channel.send(connection(listener, peer), client)
 
-    def _orphaned(self) -> None:
+    def _exit_as_orphan(self) -> None:
         """Exit immediately: a worker must not serve requests without the core process."""
         os._exit(1)
