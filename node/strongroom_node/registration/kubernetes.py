@@ -32,7 +32,7 @@ class KubernetesRegistration:
 
     async def publish(self, state: State) -> None:
         """Set the pod's labels to the node's state. Raises PublishFailed."""
-        await self._patch(
+        await self._patch_labels(
             {
                 "vault-active": state.is_active,
                 "vault-sealed": state.is_sealed,
@@ -44,9 +44,9 @@ class KubernetesRegistration:
 
     async def withdraw(self) -> None:
         """Label the pod as sealed and not active, so that Services stop routing to it. Raises PublishFailed."""
-        await self._patch({"vault-active": False, "vault-sealed": True})
+        await self._patch_labels({"vault-active": False, "vault-sealed": True})
 
-    async def _patch(self, labels: Mapping[str, bool | str]) -> None:
+    async def _patch_labels(self, labels: Mapping[str, bool | str]) -> None:
         """Send a merge patch, which also works for a pod that has no labels yet."""
         changes = {"metadata": {"labels": {name: str(value).lower() for name, value in labels.items()}}}
         try:

@@ -52,7 +52,7 @@ def gives_up(held_seconds: float, *, has_led: bool, is_leading: bool) -> bool:
     return not is_leading and (has_led or held_seconds > LEAD_SECONDS_MAX)
 
 
-def _read(answer: bytes, kind: type[T]) -> T:
+def _decode_response(answer: bytes, kind: type[T]) -> T:
     """Decode a response. Raises AgentFailed if it is not from Consul, such as a proxy's error page."""
     try:
         return msgspec.json.decode(answer, type=kind)
@@ -100,38 +100,38 @@ class ConsulLock:
                     if (
                         error.status
                     ):  # rejected, usually because the session expired; a surviving session would keep the lock
-                        await self._end()
+                        await self._destroy_session()
                     if not is_failing:
                         _log.warning("lock in consul not to be had", reason=str(error))
                     is_failing = True
                     await asyncio.sleep(RETRY_SECONDS)
         finally:
-            await self._end()
+            await self._destroy_session()
 
     async def _turn(self) -> None:
         """Acquire the lock and hold it while it is useful, or else wait for it to change. Raises AgentFailed."""
         if not self._session:
             wanted = {"Name": "strongroom", "TTL": f"{self._seconds:g}s", "LockDelay": "1ms", "Behavior": "release"}
-            self._session = _read(await self._agent.put("session/create", wanted), _Session).id
+            self._session = _decode_response(await self._agent.put("session/create", wanted), _Session).id
         taken = await self._agent.put(
             f"{self._key}?acquire={self._session}&flags={LOCK_FLAGS}", {"holder": self._holder}
         )
         if taken.strip() == b"true":
-            await self._hold()
+            await self._hold_lock()
         else:
-            await self._wait()
+            await self._wait_for_release()
 
-    async def _wait(self) -> None:
+    async def _wait_for_release(self) -> None:
         """Wait until the lock changes or this node's session is due for renewal, then renew the session."""
-        found = next(iter(_read(await self._agent.get(self._key), list[_Key])), _Key())
+        found = next(iter(_decode_response(await self._agent.get(self._key), list[_Key])), _Key())
         if found.session:
             seconds = self._seconds / 3
             await self._agent.get(f"{self._key}?index={found.index}&wait={seconds:g}s", seconds)
         else:
             await asyncio.sleep(LOOK_SECONDS)  # the lock delay after an expired session
-        await self._renew()
+        await self._renew_session()
 
-    async def _hold(self) -> None:
+    async def _hold_lock(self) -> None:
         clock = asyncio.get_running_loop().time
         began = renewed = clock()
         has_led, self.is_held = False, True
@@ -140,18 +140,18 @@ class ConsulLock:
             has_led = has_led or self._is_leading()
             await asyncio.sleep(LOOK_SECONDS)
             if clock() - renewed >= self._seconds / 3:
-                await self._renew()
+                await self._renew_session()
                 renewed = clock()
         self.is_held = False
         await self._agent.put(f"{self._key}?release={self._session}&flags={LOCK_FLAGS}")
         _log.info("lock in consul given up")
         await asyncio.sleep(STAND_BACK_SECONDS)
 
-    async def _renew(self) -> None:
+    async def _renew_session(self) -> None:
         """Renew the session. Raises AgentFailed, also if the session has expired."""
         await self._agent.put(f"session/renew/{self._session}")
 
-    async def _end(self) -> None:
+    async def _destroy_session(self) -> None:
         self.is_held = False
         session, self._session = self._session, ""
         if session:
