@@ -44,7 +44,7 @@ def _open(given: Surroundings) -> Opened:
             path=str(folder),
         )
     try:
-        settings = _settings(given.config, kept_node_id(folder))
+        settings = _build_settings(given.config, kept_node_id(folder))
         store = open_postgresql_store(folder, settings, on_failure=given.on_failure, answer=given.answer)
     except StoreLocked as error:
         raise StoreLocked(f'{error}: give each node its own `path` in storage "postgresql"') from error
@@ -53,10 +53,10 @@ def _open(given: Surroundings) -> Opened:
     if is_temporary:
         claim_folder(folder, given.config)
     is_active = partial(getattr, store.log, "is_active")
-    return Opened(store, partial(PostgresqlSide, store, lock=_lock(given.config, is_active)))
+    return Opened(store, partial(PostgresqlSide, store, lock=_create_consul_lock(given.config, is_active)))
 
 
-def _lock(config: ServerConfig, is_active: Callable[[], bool]) -> ConsulLock | None:
+def _create_consul_lock(config: ServerConfig, is_active: Callable[[], bool]) -> ConsulLock | None:
     """Create the lock for `ha_storage "consul"`, or return None if it is not configured. Raises ConfigInvalid."""
     stanza = config.ha_storage
     if stanza is None or stanza.type != "consul":
@@ -81,7 +81,7 @@ def require_own(folder: Path) -> None:
         raise ConfigInvalid(f'storage "postgresql": {folder} is not this user\'s alone; name a folder with `path`')
 
 
-def _settings(config: ServerConfig, kept_id: str) -> PostgresqlSettings:
+def _build_settings(config: ServerConfig, kept_id: str) -> PostgresqlSettings:
     """Build the storage settings from the configuration. Raises ConfigInvalid or ClusterError."""
     storage = config.storage
     given = {} if storage is None else storage.settings

@@ -32,15 +32,15 @@ class Transfer:
     fill: Callable[[ServerConfig, State], Awaitable[None]]
 
 
-def _folder(config: ServerConfig) -> Path:
+def _require_directory(config: ServerConfig) -> Path:
     if config.storage is None or not config.storage.path:
         raise ConfigInvalid("a storage has no path")
     return Path(config.storage.path)
 
 
 @asynccontextmanager
-async def _file_state(config: ServerConfig) -> AsyncIterator[State]:
-    store = open_store(_folder(config))
+async def _open_file_state(config: ServerConfig) -> AsyncIterator[State]:
+    store = open_store(_require_directory(config))
     try:
         await store.start()
         if store.shared is not None:
@@ -51,28 +51,28 @@ async def _file_state(config: ServerConfig) -> AsyncIterator[State]:
 
 
 async def _fill_file(config: ServerConfig, state: State) -> None:
-    fill_folder(_folder(config), state)
+    fill_folder(_require_directory(config), state)
 
 
-def _raft_settings(config: ServerConfig) -> RaftSettings:
+def _require_raft_settings(config: ServerConfig) -> RaftSettings:
     if config.storage is None or config.storage.raft is None:
         raise ConfigInvalid('storage "raft" has no settings')
     return raft_settings(config, config.storage.raft)
 
 
 @asynccontextmanager
-async def _raft_state(config: ServerConfig) -> AsyncIterator[State]:
-    store = open_raft_store(_folder(config), _raft_settings(config))
+async def _open_raft_state(config: ServerConfig) -> AsyncIterator[State]:
+    store = open_raft_store(_require_directory(config), _require_raft_settings(config))
     try:
         if store.log.last_index > store.applied_index:
-            await _apply_rest(store)
+            await _apply_remaining_entries(store)
         with held(store.backend) as state:
             yield state
     finally:
         await store.close()
 
 
-async def _apply_rest(store: RaftStore) -> None:
+async def _apply_remaining_entries(store: RaftStore) -> None:
     """Apply the remaining log entries. Raises TransferRefused if this node cannot tell whether they were committed."""
     if set(store.log.members.voters) != {store.settings.node_id}:
         raise TransferRefused(
@@ -89,12 +89,12 @@ async def _apply_rest(store: RaftStore) -> None:
 
 async def _fill_raft(config: ServerConfig, state: State) -> None:
     """Create a single-node cluster from the state. Other nodes join it with empty data directories."""
-    settings = _raft_settings(config)
+    settings = _require_raft_settings(config)
     members = Members({settings.node_id: settings.address}, format=NEWEST)
-    fill_folder(_folder(config), state, [(MEMBERS_KEY, encode_members(members))])
+    fill_folder(_require_directory(config), state, [(MEMBERS_KEY, encode_members(members))])
 
 
-def _database(config: ServerConfig) -> PostgresqlSettings:
+def _build_database_settings(config: ServerConfig) -> PostgresqlSettings:
     given = {} if config.storage is None else config.storage.settings
     table = given.get("table") or "strongroom"
     try:
@@ -110,11 +110,11 @@ def _database(config: ServerConfig) -> PostgresqlSettings:
 
 
 async def _fill_database(config: ServerConfig, state: State) -> None:
-    await fill_database(_database(config), state)
+    await fill_database(_build_database_settings(config), state)
 
 
 TRANSFERS: Final = {
-    "file": Transfer(_file_state, _fill_file),
-    "postgresql": Transfer(lambda config: database_state(_database(config)), _fill_database),
-    "raft": Transfer(_raft_state, _fill_raft),
+    "file": Transfer(_open_file_state, _fill_file),
+    "postgresql": Transfer(lambda config: database_state(_build_database_settings(config)), _fill_database),
+    "raft": Transfer(_open_raft_state, _fill_raft),
 }
