@@ -267,6 +267,10 @@ fmt: $(READY) ## Format the code and fix what can be fixed
 	@$(BIN)/ruff format .
 	@$(BIN)/ruff check --fix --quiet .
 
+.PHONY: docs
+docs: $(READY) ## Generate the CLI and configuration references in docs/reference
+	@$(BIN)/python docs/generate.py
+
 .PHONY: lint
 lint: $(READY) ## Format and lint rules, without changing anything
 	@$(BIN)/ruff format --check .
