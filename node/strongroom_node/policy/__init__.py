@@ -1,1 +1,1 @@
-"""Policies: text to rules, rules to decisions."""
+"""ACL and password policies: parsing, storage and authorization decisions."""

@@ -1,15 +1,16 @@
-"""The compiled policies of a caller: decides whether a request is allowed.
+"""The ACL: a caller's compiled policies, which decide whether a request is allowed.
 
-A pure value: built once from policies, asked many times. Which rule decides:
+An ACL does no I/O. It is built once and checked many times. The deciding rule is:
 
-1. the rule whose path is the request's path;
-2. else, of the longest matching prefix (`x*`) and all matching segment rules (`a/+/b`), the one with the
-   highest priority: first wildcard later, then not ending in `*`, then fewer `+`, then longer, then
-   lexicographically greater;
-3. for LIST and SCAN, the same is asked for the path without its final slash. A rule of step 1 wins over one of
-   step 2, else the one for the path with its slash; but a denial wins that is at least as close as the other rule.
+1. the rule whose path equals the request path;
+2. otherwise, among the longest matching prefix (`x*`) and all matching segment rules (`a/+/b`), the one with the
+  highest priority: later first wildcard, then no trailing `*`, then fewer `+`, then longer, then lexicographically
+  greater;
+3. for LIST and SCAN, the lookup is repeated without the trailing slash. A rule from step 1 takes precedence over one
+  from step 2; otherwise the rule for the path with the slash applies. A deny rule wins if it is at least as specific as
+  the other rule.
 
-That rule decides alone; rules of the same pattern in several policies were merged before (deny wins).
+Only that rule applies. Rules with the same pattern in several policies are merged beforehand (deny wins).
 """
 
 from collections.abc import Iterable, Mapping
@@ -41,8 +42,8 @@ _DENIED: Final = Permission(bits=capability.DENY)
 class ACL:
     """The compiled rules of a list of policies.
 
-    `shared` are the rules that are the same for everybody with these policies, `own` those that templates make for one
-    caller, with whatever `shared` has of the same patterns; `denials` are those whose templates cannot be filled.
+    `shared` holds the rules common to all callers with these policies. `own` holds one caller's templated rules, merged
+    with the `shared` rules of the same patterns. `denials` are deny rules whose templates cannot be safely filled in.
     """
 
     __slots__ = ("_denials", "_exact", "_own", "_own_exact", "_own_wild", "_shared", "_spelled", "expires", "is_root")
@@ -58,14 +59,14 @@ class ACL:
         self.is_root = is_root
         ends = (shared.expires, own.expires, *(denial.expires for denial in denials))
         self.expires: float = min((end for end in ends if end), default=0.0)
-        """Unix seconds at which a rule ends and this value must be built anew; 0 for never."""
+        """Unix time at which the first rule expires and the ACL must be rebuilt; 0 for never."""
         self._shared, self._own, self._denials = shared, own, denials
         self._own_wild = own if own.has_wildcards else None
         self._exact, self._own_exact = shared.exact, own.exact
         self._spelled: dict[Spelling, ACL] = {}
 
     def spelled(self, spelling: Spelling) -> "ACL":
-        """The same for paths with a name that has several spellings: to be asked for the one, of whole paths."""
+        """Return an ACL for paths with a name that has several spellings; check it with the full canonical path."""
         if self.is_root:
             return self
         found = self._spelled.get(spelling)
@@ -85,10 +86,10 @@ class ACL:
         has_wrap: bool = False,
         fields: Mapping[str, Field] = _NO_FIELDS,
     ) -> Decision:
-        """Decide one request. `path` is the whole path below /v1/; `wrap_ttl` is seconds.
+        """Authorize one request. `path` is the full path below /v1/; `wrap_ttl` is in seconds.
 
-        `data` is the body or query as it was sent, `fields` what the path declares of it. A path that needs root
-        privileges must be refused by the caller unless `sudo` is set.
+        `data` is the body or query as sent, and `fields` are the path's declared fields. For a root-protected path, the
+        caller must deny the request unless the decision has `sudo` set.
         """
         if self.is_root:
             return _ROOT
@@ -107,7 +108,7 @@ class ACL:
         return permission.check(operation, _NO_DATA if data is None else data, wrap_ttl, has_wrap, fields)
 
     def _find(self, operation: Operation, path: str) -> Permission | None:
-        """The rules that decide a request, whatever its path looks like."""
+        """Return the deciding permission, taking leading and trailing slashes and open denials into account."""
         path = path.lstrip("/")
         entry = self._entry(path)
         if operation in LISTS and path.endswith("/"):
@@ -115,7 +116,7 @@ class ACL:
         return None if entry is None else entry[1]
 
     def _entry(self, path: str) -> Entry | None:
-        """The rule for one spelling of a path, with its priority."""
+        """Return the rule that matches the path as given, with its priority."""
         exact = self._own_exact.get(path) or self._exact.get(path)
         entry = self._wild(path) if exact is None else (EXACT, exact)
         for denial in self._denials:
@@ -130,24 +131,24 @@ class ACL:
         return own if own is not None and (shared is None or own[0] >= shared[0]) else shared
 
     def capabilities(self, path: str) -> list[str]:
-        """Sorted capabilities on a path as sys/capabilities tells them: `["root"]`, `["deny"]` or names."""
+        """Return the sorted capabilities on a path as sys/capabilities does: `["root"]`, `["deny"]` or names."""
         if self.is_root:
             return ["root"]
         permission = self._find(Operation.LIST, path)
         return list(capability_names(0 if permission is None else permission.bits))
 
     def has_mount_access(self, prefix: str) -> bool:
-        """Whether anything at or below a mount's path (with its final slash) is permitted."""
+        """Return whether anything is permitted at or below a mount path, given with its trailing slash."""
         if self.is_root or self.capabilities(prefix) != ["deny"]:
             return True
-        # An exact rule on the mount itself decides there alone, but not for what lies below.
+        # An exact rule on the mount path applies only to that path, not to the paths below it.
         wild = self._wild(prefix)
         if wild is not None and wild[1].grants:
             return True
         return self._shared.grants_below(prefix) or self._own.grants_below(prefix)
 
     def resultant(self) -> dict[str, Any]:
-        """The data of sys/internal/ui/resultant-acl; segment rules are not part of it, as in Vault."""
+        """Return the data of sys/internal/ui/resultant-acl. As in Vault, segment rules are omitted."""
         if self.is_root:
             return {"root": True}
         (exact, globs), (own_exact, own_globs) = self._shared.shown(), self._own.shown()
@@ -155,7 +156,7 @@ class ACL:
 
 
 def _closer(slashed: Entry | None, bare: Entry | None) -> Entry | None:
-    """Which of two rules decides a list: that for the path with its slash, or that for the path without."""
+    """Choose the rule that decides a LIST: the one for the path with its trailing slash, or the one without."""
     if slashed is None or bare is None:
         return slashed or bare
     if bare[1].bits & capability.DENY:
@@ -168,15 +169,15 @@ ROOT: Final = ACL(_NOTHING, is_root=True)
 
 
 class Bundle:
-    """The policies behind one list of names, as they were at one generation of the store.
+    """The policies for one list of policy names, at one generation of the store.
 
-    What holds for everybody who has them is compiled once; only what templates make is compiled for each caller.
+    Rules common to all callers are compiled once; only templated rules are compiled per caller.
     """
 
     __slots__ = ("_shared", "generation", "is_root", "policies", "templated")
 
     def __init__(self, policies: tuple[Policy, ...], generation: int = 0) -> None:
-        """Nothing is compiled before it is asked for."""
+        """Defer compilation until first use."""
         self.generation = generation
         self.policies = policies
         self.is_root = [policy.name for policy in policies] == [ROOT_POLICY]
@@ -184,7 +185,7 @@ class Bundle:
         self._shared: RuleTable | None = None
 
     def compiled(self, identity: IdentityContext | None, now: float) -> ACL:
-        """The rules of a caller at `now` (Unix seconds). Beside other policies, `root` grants nothing."""
+        """Return a caller's ACL at `now` (Unix seconds). Combined with other policies, `root` grants nothing."""
         if self.is_root:
             return ROOT
         shared = self._shared
@@ -199,7 +200,7 @@ class Bundle:
 
 
 def compile_policies(policies: Iterable[Policy], now: float = 0.0, identity: IdentityContext | None = None) -> ACL:
-    """The merged rules of some policies at `now` (Unix seconds)."""
+    """Compile policies into an ACL that is valid at `now` (Unix seconds)."""
     return Bundle(tuple(policies)).compiled(identity, now)
 
 

@@ -1,4 +1,4 @@
-"""Policies every cluster has."""
+"""Built-in policies."""
 
 from typing import Final
 
@@ -77,9 +77,9 @@ path "identity/oidc/provider/+/authorize" {
     capabilities = ["read", "update"]
 }
 """
-"""Grants what Vault's default policy grants.
+"""The default policy, which grants the same as Vault's.
 
-`sys/renew`, the path of clients before 0.9, is left out as in OpenBao: `sys/leases/renew` does the same.
+As in OpenBao, it omits `sys/renew`, which clients before 0.9 used; `sys/leases/renew` is equivalent.
 """
 
 RESPONSE_WRAPPING_TEXT: Final = """
@@ -110,7 +110,7 @@ BUILTIN_TEXTS: Final = {
 }
 
 IMMUTABLE: Final = frozenset({"root", "response-wrapping", "control-group"})
-"""Policies nobody may write or delete."""
+"""Policies that cannot be written or deleted."""
 
 INTERNAL: Final = frozenset({"response-wrapping", "control-group"})
-"""Policies that lists leave out and that nobody may give to a token."""
+"""Policies that are hidden from listings and cannot be assigned to a token."""

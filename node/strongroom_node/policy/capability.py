@@ -37,7 +37,7 @@ OLD_POLICIES: Final = {
     "write": CREATE | READ | UPDATE | DELETE | LIST,
     "sudo": CREATE | READ | UPDATE | DELETE | LIST | SUDO,
 }
-"""The capabilities of the old form `policy = "..."`."""
+"""The capabilities of the legacy syntax `policy = "..."`."""
 
 NEEDED: Final = {
     Operation.READ: READ,
@@ -58,7 +58,7 @@ _GRANTS: Final = tuple(sorted((name, bit) for name, bit in BITS.items() if bit !
 
 
 def capability_names(bits: int) -> tuple[str, ...]:
-    """Sorted names; `("deny",)` for nothing or for an explicit deny."""
+    """Return the sorted capability names, or `("deny",)` for no capabilities or an explicit deny."""
     if bits & DENY or not bits:
         return ("deny",)
     return tuple(name for name, bit in _GRANTS if bits & bit)

@@ -1,4 +1,4 @@
-"""Denials whose templates have no value: they deny whatever the template could stand for."""
+"""Deny rules whose templates cannot be safely filled in: they match any value in place of the template."""
 
 import re
 from typing import Final
@@ -6,20 +6,20 @@ from typing import Final
 from strongroom_node.policy.segments import EXACT, Priority
 
 HOLE: Final = "\0"
-"""Stands for a value that no path may hold; it stands in no path itself."""
+"""Placeholder for a template value that is unsafe in a path. It never occurs in a request path."""
 
 
 class OpenDenial:
-    """A rule that denies, with any segment where its template's value would be.
+    """A deny rule that matches any segment in the position of its template.
 
-    It is as close to a path as the same rule would be for a caller who has the path's own segment as value. So no
-    value permits more than another.
+    Its priority for a path is the one it would have for a caller whose template value is that path's segment. No choice
+    of value therefore grants more access than another.
     """
 
     __slots__ = ("_expression", "_is_prefix", "_parts", "expires", "pattern")
 
     def __init__(self, pattern: str, expires: float = 0.0) -> None:
-        """`pattern` has `HOLE` where a value is missing; `expires` is the rule's."""
+        """Compile `pattern`, which has `HOLE` for each unusable value. `expires` is the rule's expiry."""
         self.pattern = pattern
         self.expires = expires
         self._is_prefix = pattern.endswith("*")
@@ -28,7 +28,7 @@ class OpenDenial:
         self._expression = re.compile(f"({form}){'.*' if self._is_prefix else ''}", re.DOTALL)
 
     def priority(self, path: str) -> Priority | None:
-        """How close the rule is to a path; None if the path does not fall under it."""
+        """Return the rule's priority for a path, or None if the path does not match."""
         found = self._expression.fullmatch(path)
         if found is None:
             return None
@@ -44,10 +44,10 @@ class OpenDenial:
 
 
 def _form(part: str) -> str:
-    """The expression of one segment.
+    """Build the regular expression for one segment.
 
-    What stands between two holes is taken where it comes first, once and for all: to try every other place as well
-    finds nothing more, and takes minutes with a long path.
+    An atomic group matches the text between two holes at its first occurrence. Backtracking would find no further
+    matches, and takes minutes on a long path.
     """
     if part == "+":
         return "[^/]*"

@@ -9,7 +9,7 @@ from strongroom_node.sdk.fields import Field, FieldInvalid
 Fields = Mapping[str, Field]
 
 _UNREADABLE: Final = object()
-"""Stands for a value that is not of its field's type, for which the request will fail."""
+"""Sentinel for a value that does not parse as its field's type, so that the request will fail."""
 
 
 def are_permitted(
@@ -19,13 +19,13 @@ def are_permitted(
     required: Collection[str],
     fields: Fields,
 ) -> bool:
-    """Whether a request with these parameters may pass.
+    """Return whether the constraints permit a request with these parameters.
 
-    Required ones must be there; then denied ones (`*` denies all) win over allowed ones (`*` allows the
-    rest). Names ignore case. A request without parameters passes if none is required.
+    Required parameters must be present. Denied parameters (`*` denies all) take precedence over allowed ones (`*`
+    allows the rest). Names are case-insensitive. A request without parameters passes if none is required.
 
-    Values are compared as whoever answers the request reads them, by the path's `fields`: `true`, `"true"` and 1 are
-    one flag. A parameter that the path does not declare has no type, and counts as it was sent.
+    Values are compared as the handler parses them, using the path's `fields`: `true`, `"true"` and 1 are the same
+    boolean. An undeclared parameter has no type and is compared as sent.
     """
     if any(name.lower() not in data for name in required):
         return False
@@ -57,7 +57,7 @@ def _all_allowed(data: Mapping[str, Any], allowed: ParameterValues, fields: Fiel
 
 
 def _is_denied(value: Any, pattern: Any, field: Field | None) -> bool:
-    """Whether a value is the policy's, or may mean the same: names often ignore case, and lists their order."""
+    """Return whether a value matches or may be equivalent to a denied one, ignoring case and list order."""
     if _is_same(value, pattern):
         return True
     read = _UNREADABLE if field is None else _read(field, value)
@@ -75,9 +75,10 @@ def _is_denied(value: Any, pattern: Any, field: Field | None) -> bool:
 
 
 def _is_allowed(value: Any, pattern: Any, field: Field | None) -> bool:
-    """Whether a value is exactly what the author of the policy wrote.
+    """Return whether a value strictly matches an allowed one.
 
-    Of a list every item has to fit: `dev*` allows `dev-a,dev-b` and not `dev-a,root`, which is one text, too.
+    Every item of a list must match: `dev*` allows `dev-a,dev-b` but not `dev-a,root`, although that would match as a
+    single string.
     """
     if field is None:
         return _is_same(value, pattern)
@@ -98,14 +99,14 @@ def _read(field: Field, value: Any) -> Any:
 
 
 def _folded(value: Any) -> str:
-    """A value as a text that ignores case and surrounding space."""
+    """Convert a value to a case-folded string without surrounding whitespace."""
     return (value if isinstance(value, str) else str(value)).strip().casefold()
 
 
 def _is_same(value: Any, pattern: Any) -> bool:
-    """Whether a value is a policy's, which may be a text with `*`.
+    """Return whether a value matches a policy value, which may be a glob.
 
-    Vault compares the types of Go as well, and never finds numbers equal: there an allowed number is never allowed.
+    Vault also compares Go types, so numbers never match there and an allowed number is always denied.
     """
     if isinstance(pattern, str) and isinstance(value, str):
         return _glob_matches(pattern, value)
@@ -113,7 +114,7 @@ def _is_same(value: Any, pattern: Any) -> bool:
 
 
 def _is_equal(value: Any, pattern: Any) -> bool:
-    """Equality in which `true` is not 1; inside lists and objects there are no globs."""
+    """Compare strictly: `true` does not equal 1, and globs do not apply inside lists and objects."""
     if isinstance(pattern, bool) or isinstance(value, bool):
         return pattern is value
     if isinstance(pattern, list) and isinstance(value, list):
@@ -124,7 +125,7 @@ def _is_equal(value: Any, pattern: Any) -> bool:
 
 
 def _glob_matches(pattern: str, value: str) -> bool:
-    """`*` at the beginning, the end or both stands for anything; a lone `*` is itself."""
+    """Match a pattern in which a leading or trailing `*` is a wildcard. A lone `*` is literal."""
     if len(pattern) < 2:
         return pattern == value
     starts, ends = pattern.startswith("*"), pattern.endswith("*")

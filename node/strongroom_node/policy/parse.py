@@ -1,4 +1,4 @@
-"""Parses a policy, in HCL or JSON. Errors have the words that clients of Vault know."""
+"""Parser for ACL policies in HCL or JSON. Error messages match those that Vault's clients expect."""
 
 import base64
 import binascii
@@ -16,7 +16,7 @@ from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 _TOP_KEYS: Final = frozenset({"name", "path"})
 _WITHOUT_EFFECT: Final = ("mfa_methods", "control_group")
 _USUAL_KEYS: Final = frozenset({"capabilities"})
-"""Most rules have no others, and so no parameters, times and limits."""
+"""The only key of most rules, which lets the parser skip parameters, TTLs and limits."""
 _PATH_KEYS: Final = frozenset(
     {
         "comment",
@@ -29,25 +29,25 @@ _PATH_KEYS: Final = frozenset(
         "max_wrapping_ttl",
         "pagination_limit",
         "expiration",
-        "subscribe_event_types",  # narrows event subscriptions, which do not exist here
+        "subscribe_event_types",  # restricts event subscriptions, which are not supported
         *_WITHOUT_EFFECT,
     }
 )
 
 
 class PolicyInvalid(ValueError):
-    """The text is no policy; the message begins with `failed to parse policy: `."""
+    """The policy is invalid. The message starts with `failed to parse policy: `."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"failed to parse policy: {reason}")
 
 
 class _Fault(ValueError):
-    """A reason, not yet under its prefix."""
+    """A parse error without the prefix that PolicyInvalid adds."""
 
 
 def decode_text(text: str) -> str:
-    """The policy text of a request: as it is, or out of base64 if all of it is base64."""
+    """Return the policy text of a request, decoded if the entire text is base64."""
     try:
         return base64.b64decode("".join(text.split("\n")).replace("\r", ""), validate=True).decode() or text
     except (binascii.Error, ValueError):
@@ -55,7 +55,7 @@ def decode_text(text: str) -> str:
 
 
 def parse_policy(name: str, text: str) -> Policy:
-    """Read the rules of a policy. Raises PolicyInvalid."""
+    """Parse the rules of a policy. Raises PolicyInvalid."""
     try:
         tree = hcl.parse(text)
         _check_keys(tree, _TOP_KEYS)
@@ -74,13 +74,13 @@ def parse_policy(name: str, text: str) -> Policy:
 
 
 def errors_occurred(reasons: Sequence[str]) -> str:
-    """Several errors the way Go's multierror prints them."""
+    """Format several errors like Go's multierror."""
     head = "1 error occurred:" if len(reasons) == 1 else f"{len(reasons)} errors occurred:"
     return head + "".join(f"\n\t* {reason}" for reason in reasons) + "\n\n"
 
 
 def _quoted(text: str) -> str:
-    """In quotes, with what could end them or the line escaped."""
+    """Quote a string, escaping quotes and line breaks."""
     return json.dumps(text, ensure_ascii=False)
 
 
@@ -205,7 +205,7 @@ def _page_limit(body: hcl.ObjectValue) -> int:
 
 
 def _expiration(body: hcl.ObjectValue) -> float:
-    """Unix seconds of an RFC 3339 time or of a number of seconds; 0 when none is given."""
+    """Parse `expiration` (RFC 3339 or Unix seconds) into Unix seconds; return 0 if it is not set."""
     text = _string(body.find("expiration"), "expiration")
     if not text:
         return 0.0

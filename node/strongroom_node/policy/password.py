@@ -1,4 +1,4 @@
-"""Password policies: a length, and character sets with the least number of characters from each."""
+"""Password policies: a length, and character sets with a minimum count for each."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -13,11 +13,11 @@ LENGTH_MAX: Final = 100
 """The bounds Vault sets."""
 CHARSET_MAX: Final = 65_536
 _TRIES: Final = 64
-"""Passwords drawn freely before one is built to fit; honest policies fit at the first few."""
+"""Random attempts before a password is constructed to satisfy the rules. Reasonable policies need only a few."""
 
 
 class PasswordPolicyInvalid(ValueError):
-    """The text is no password policy; the message is in Vault's words."""
+    """The password policy is invalid. The message matches Vault's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,14 +30,14 @@ class CharsetRule:
 
 @dataclass(frozen=True, slots=True)
 class PasswordPolicy:
-    """How passwords are made."""
+    """The length and character rules of generated passwords."""
 
     length: int
     rules: tuple[CharsetRule, ...]
 
     @property
     def charset(self) -> str:
-        """Every character of every rule, once."""
+        """Return the characters of all rules, without duplicates."""
         return "".join(dict.fromkeys("".join(rule.charset for rule in self.rules)))
 
 
@@ -45,11 +45,11 @@ DEFAULT_POLICY: Final = PasswordPolicy(
     length=20,
     rules=tuple(CharsetRule(charset, 1) for charset in (ascii_lowercase, ascii_uppercase, digits, "-")),
 )
-"""Passwords for which nobody named a policy: the rules that Vault has for its databases."""
+"""The policy used when none is named. It matches Vault's default for database passwords."""
 
 
 def parse_password_policy(text: str) -> PasswordPolicy:
-    """Read a policy, HCL or JSON or base64 of it. Raises PasswordPolicyInvalid."""
+    """Parse a password policy in HCL or JSON, optionally base64-encoded. Raises PasswordPolicyInvalid."""
     try:
         tree = hcl.parse(decode_text(text))
         policy = PasswordPolicy(_whole(tree, "length"), tuple(_rules(tree)))
@@ -102,17 +102,17 @@ def _whole(tree: hcl.ObjectValue, name: str) -> int:
 
 
 class PasswordGenerator:
-    """Makes passwords out of a source of random bytes."""
+    """A password generator over a source of random bytes."""
 
     def __init__(self, random_bytes: Callable[[int], bytes]) -> None:
-        """`random_bytes(n)` gives n unpredictable bytes."""
+        """Use `random_bytes(n)`, which must return n cryptographically secure bytes."""
         self._random_bytes = random_bytes
 
     def generate(self, policy: PasswordPolicy) -> str:
-        """A password by the policy.
+        """Generate a password that satisfies the policy.
 
-        Drawn freely and drawn again until it meets the rules, so all fitting passwords are equally likely.
-        A policy that chance does not meet gets the least numbers first and a shuffle.
+        Rejection sampling makes all valid passwords equally likely. If every attempt fails, each rule's minimum is
+        drawn first, then the remaining characters, and the result is shuffled.
         """
         charset = policy.charset
         for _ in range(_TRIES):
@@ -130,16 +130,16 @@ class PasswordGenerator:
         return [charset[number] for number in self._below(len(charset), count)]
 
     def _below(self, bound: int, count: int) -> list[int]:
-        """Uniform numbers from 0 to `bound` - 1.
+        """Return `count` uniformly distributed integers from 0 to `bound` - 1.
 
-        Bytes that fall into the incomplete last multiple of `bound` are thrown away: taking the remainder of
-        all would make the first characters of a set more likely.
+        Values in the incomplete last multiple of `bound` are discarded to avoid modulo bias toward the first characters
+        of a set.
         """
         width = 1 if bound <= 1 << 8 else 3
         limit = (1 << 8 * width) // bound * bound
         found: list[int] = []
         while len(found) < count:
-            raw = self._random_bytes(width * (count - len(found)))  # one system call for all that are missing
+            raw = self._random_bytes(width * (count - len(found)))  # one system call for all remaining values
             drawn = (int.from_bytes(raw[at : at + width], "big") for at in range(0, len(raw), width))
             found += [number % bound for number in drawn if number < limit]
         return found

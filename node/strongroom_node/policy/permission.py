@@ -18,43 +18,43 @@ _PAGED: Final = frozenset({Operation.LIST, Operation.SCAN})
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The answer to one check."""
+    """The result of one ACL check."""
 
     allowed: bool
     is_root: bool = False
     sudo: bool = False
-    """Whether paths that need sudo are allowed, too."""
+    """Whether root-protected paths are also allowed."""
     capability_bits: int = 0
     granting_policies: tuple[str, ...] = ()
-    """Names of the policies that give the needed capability; audit entries show them."""
+    """Names of the policies that grant the required capability, for audit entries."""
     page_limit: int = 0
-    """For LIST and SCAN: at most this many keys may be answered; 0 for no bound."""
+    """For LIST and SCAN: the maximum number of keys in the response; 0 for no limit."""
 
     @property
     def capabilities(self) -> tuple[str, ...]:
-        """Sorted names of what the matching path gives."""
+        """Return the sorted names of the capabilities that the matching rule grants."""
         return ("root",) if self.is_root else capability.capability_names(self.capability_bits)
 
 
 @dataclass(slots=True)
 class Permission:
-    """Merged rules of one pattern. Built by `merge`; afterwards only `decisions` fills up."""
+    """The merged rules of one pattern. `merge` builds it; afterwards only the `decisions` cache changes."""
 
     bits: int = 0
     allowed: dict[str, deque[Any]] = field(default_factory=dict)
     denied: dict[str, deque[Any]] = field(default_factory=dict)
     required: dict[str, None] = field(default_factory=dict)
-    """Names in their order. They and the values above may be thousands, of as many rules."""
+    """An ordered set of names. Thousands of rules may each add to it, and to `allowed` and `denied`."""
     min_wrapping_ttl: float = 0.0
     max_wrapping_ttl: float = 0.0
     page_limit: int = 0
     grants: dict[int, tuple[str, ...]] = field(default_factory=dict)
-    """Capability bit to the names of the policies that give it."""
+    """The names of the granting policies, by capability bit."""
     decisions: dict[Operation, Decision] = field(default_factory=dict)
-    """Answers that were asked for before, for operations that no constraint touches."""
+    """Cached decisions for operations to which no constraint applies."""
 
     def copy(self) -> "Permission":
-        """The same, to be merged with more rules."""
+        """Return a copy into which more rules can be merged."""
         return replace(
             self,
             allowed={name: values.copy() for name, values in self.allowed.items()},
@@ -65,7 +65,7 @@ class Permission:
         )
 
     def merge(self, rule: PathRule, policy: str) -> None:
-        """Add a rule of the same pattern: capabilities add up, one deny takes all, the tighter bound wins."""
+        """Merge a rule of the same pattern: capabilities are combined, deny overrides all, the lower limit wins."""
         if self.bits & capability.DENY:
             return
         if rule.capabilities & capability.DENY:
@@ -107,7 +107,7 @@ class Permission:
     def check(
         self, operation: Operation, data: dict[str, Any], wrap_ttl: float, has_wrap: bool, fields: Mapping[str, Field]
     ) -> Decision:
-        """The answer for an operation; kept in `decisions` if it depends on nothing but the operation."""
+        """Authorize an operation. The decision is cached in `decisions` if it depends only on the operation."""
         if not self.bits & capability.NEEDED[operation]:
             return self.decisions.setdefault(operation, self._decision(operation, allowed=False))
         if not self._is_constrained(operation):
@@ -125,7 +125,7 @@ class Permission:
         return not (self.min_wrapping_ttl and (not has_wrap or wrap_ttl < self.min_wrapping_ttl))
 
     def _permits_page(self, data: dict[str, Any]) -> bool:
-        """A page of at most the limit; without a `limit` the answer is cut, unless it is a required parameter."""
+        """Check `limit` against the page limit. If omitted and not required, the response is truncated instead."""
         if not self.page_limit:
             return True
         asked = data.get("limit")
@@ -137,7 +137,7 @@ class Permission:
             return False
 
     def shown(self) -> dict[str, Any]:
-        """This permission in the answer of sys/internal/ui/resultant-acl."""
+        """Format this permission for sys/internal/ui/resultant-acl."""
         made: dict[str, Any] = {"capabilities": list(capability.capability_names(self.bits))}
         if self.min_wrapping_ttl:
             made["min_wrapping_ttl"] = int(self.min_wrapping_ttl)
@@ -153,12 +153,12 @@ class Permission:
 
 
 def _lower(mine: float, other: float) -> float:
-    """The lower of two bounds, where 0 is none."""
+    """Return the lower of two limits, where 0 means no limit."""
     return min(mine, other) if mine and other else mine or other
 
 
 def _merge_parameters(mine: dict[str, deque[Any]], other: ParameterValues) -> None:
-    """Values of one name add up, the newest first; a name without values (any value) takes over."""
+    """Combine the values of each parameter, latest first. An empty list (any value) overrides the others."""
     for name, values in other.items():
         known = mine.get(name)
         if known is None:

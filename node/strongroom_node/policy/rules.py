@@ -5,19 +5,19 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 ParameterValues: TypeAlias = Mapping[str, Sequence[Any]]
-"""Lower-cased parameter name to the values it may (or may not) have; none listed means any."""
+"""Allowed or denied values by lowercase parameter name. An empty list means any value."""
 
 
 Placed: TypeAlias = tuple[str, str, "PathRule"]
-"""Name of the policy, path with its templates filled in, rule."""
+"""The policy name, the path with its templates filled in, and the rule."""
 
 
 @dataclass(frozen=True, slots=True)
 class PathRule:
-    """One `path "..." { }` block. Durations are seconds, 0 when not given."""
+    """One `path "..." { }` block. Durations are in seconds, and 0 if not set."""
 
     path: str
-    """As written, without a leading slash; may hold templates."""
+    """The path as written, without a leading slash. It may contain templates."""
     capabilities: int
     allowed: ParameterValues = field(default_factory=dict)
     denied: ParameterValues = field(default_factory=dict)
@@ -26,11 +26,11 @@ class PathRule:
     max_wrapping_ttl: float = 0.0
     page_limit: int = 0
     expires: float = 0.0
-    """Unix seconds after which the rule is no longer there; 0 for never."""
+    """Unix time at which the rule expires; 0 for never."""
 
     @property
     def is_templated(self) -> bool:
-        """True if the path depends on the caller's identity."""
+        """Return whether the path depends on the caller's identity."""
         return "{{" in self.path
 
 
@@ -42,4 +42,4 @@ class Policy:
     rules: tuple[PathRule, ...]
     text: str = field(default="", repr=False)
     warnings: tuple[str, ...] = ()
-    """Sentences for whoever writes the policy: what is accepted but has no effect."""
+    """Warnings for the policy's author about keys that are accepted but have no effect."""

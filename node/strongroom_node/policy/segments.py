@@ -1,6 +1,6 @@
-"""Rules with `+`, which stands for exactly one segment of a path (an empty one, too), as a tree of segments.
+"""A trie of the rules with `+`, which matches exactly one path segment, even an empty one.
 
-A path is walked once, whatever the number of rules: only those that its segments lead to are looked at.
+A lookup walks the path once, regardless of the number of rules, and visits only the branches that match.
 """
 
 from collections.abc import Mapping
@@ -9,7 +9,11 @@ from typing import Final, TypeAlias
 from strongroom_node.policy.permission import Permission
 
 Priority: TypeAlias = tuple[int, bool, int, int, bytes]
-"""Greater decides: place of the first wildcard, not ending in `*`, fewer `+`, longer, greater. In UTF-8 bytes."""
+"""Sort key of a rule; the greatest wins.
+
+It holds the offset of the first wildcard, whether there is no trailing `*`, the negated count of `+`, the length and
+the pattern. Offsets and lengths are in UTF-8 bytes.
+"""
 Entry: TypeAlias = tuple[Priority, Permission]
 
 EXACT: Final[Priority] = (1 << 62, True, 0, 0, b"")
@@ -17,7 +21,7 @@ EXACT: Final[Priority] = (1 << 62, True, 0, 0, b"")
 
 
 class _Node:
-    """What rules say after some segments. `tails` are the beginnings of a segment at which a rule with `*` ends."""
+    """A trie node. `tails` holds the rules that end in `*` here, keyed by the segment prefix before the `*`."""
 
     __slots__ = ("any", "grants", "here", "lengths", "next", "tails")
 
@@ -28,10 +32,10 @@ class _Node:
         self.tails: dict[str, Entry] = {}
         self.lengths: tuple[int, ...] = ()
         self.grants = False
-        """Whether any rule at or below this place grants something."""
+        """Whether any rule at or below this node grants a capability."""
 
     def ending(self, part: str) -> list[Entry]:
-        """The rules with `*` that a path falls under whose next segment is this one."""
+        """Return the rules ending in `*` that match a path whose next segment is `part`."""
         found = (self.tails.get(part[:length]) for length in self.lengths if length <= len(part))
         return [entry for entry in found if entry is not None]
 
@@ -47,7 +51,7 @@ class SegmentRules:
             self._add(pattern, permission)
 
     def __bool__(self) -> bool:
-        """Whether there is any rule."""
+        """Return whether there are any rules."""
         return bool(self._root.next) or self._root.any is not None
 
     def _add(self, pattern: str, permission: Permission) -> None:
@@ -71,7 +75,7 @@ class SegmentRules:
             node.here = (priority, permission)
 
     def best(self, path: str) -> Entry | None:
-        """The matching rule with the highest priority."""
+        """Return the matching rule with the highest priority."""
         root = self._root
         if root.any is None and path.partition("/")[0] not in root.next:
             return None
@@ -86,7 +90,7 @@ class SegmentRules:
         return max(found, key=_priority, default=None)
 
     def reaches_below(self, prefix: str) -> bool:
-        """Whether any rule permits something below a mount's path, given with its final slash."""
+        """Return whether any rule permits something below a mount path, given with its trailing slash."""
         nodes = [self._root]
         for part in prefix.rstrip("/").split("/"):
             if any(entry[1].grants for node in nodes if node.tails for entry in node.ending(part)):
@@ -96,7 +100,7 @@ class SegmentRules:
 
 
 def _after(nodes: list[_Node], part: str) -> list[_Node]:
-    """Where one more segment leads."""
+    """Return the child nodes that match the next segment."""
     named = [node.next[part] for node in nodes if part in node.next]
     return named + [node.any for node in nodes if node.any is not None]
 

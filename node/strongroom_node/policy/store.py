@@ -1,4 +1,4 @@
-"""The store of policies, and the compiled rules of callers."""
+"""Policy storage and the cache of compiled ACLs."""
 
 import asyncio
 import time
@@ -26,21 +26,21 @@ from strongroom_storage.view import StorageView
 T = TypeVar("T")
 
 BUNDLES_MAX: Final = 4096
-"""Different lists of policy names whose rules are kept compiled."""
+"""Maximum number of distinct lists of policy names whose compiled rules are cached."""
 COMPILED_MAX: Final = 16_384
-"""Callers of whom is kept what templates make of their policies: about 2 KiB each with the default policy."""
+"""Maximum number of cached per-caller ACLs. Each takes about 2 KiB with the default policy."""
 INLINE_CHARACTERS_MAX: Final = 16 << 10
-"""Longer texts are read on a thread. A rule of 57 characters takes 20 us, so that nobody waits longer than 6 ms."""
+"""Longer policies are parsed on a thread. A 57-character rule takes 20 us, so the event loop blocks for up to 6 ms."""
 PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
-"""Some thousand times what a password policy needs; it may be read anew for each password."""
+"""About a thousand times the size of a typical password policy, which may be parsed again for each password."""
 
 
 class PolicyUnread(Exception):
-    """Long policies have to be read first: `PolicyStore.read_ahead`."""
+    """Large policies must first be compiled with `PolicyStore.read_ahead`."""
 
 
 class StoredPolicy:
-    """A policy as it was written. Its rules are read when somebody needs them, and then kept."""
+    """A stored policy text. Its rules are parsed on first use and then cached."""
 
     __slots__ = ("known", "name", "text")
 
@@ -50,7 +50,7 @@ class StoredPolicy:
         self.known: Policy | None = None
 
     def parsed(self) -> Policy:
-        """Raises PolicyInvalid if it was written by another version with other rules."""
+        """Return the parsed policy. Raises PolicyInvalid if another version with a different syntax wrote it."""
         if self.known is None:
             self.known = parse_policy(self.name, self.text)
         return self.known
@@ -63,19 +63,19 @@ class PolicyBarrier(Protocol):
     """The part of the barrier that the store needs."""
 
     def view(self, prefix: str) -> StorageView:
-        """The storage below a prefix."""
+        """Return the storage view below a prefix."""
         ...
 
     def generation(self, name: str) -> int:
-        """A number that changes with every change of a class of paths."""
+        """Return a counter that changes with every write to a class of paths."""
         ...
 
 
 class PolicyStore:
-    """Policies below `sys/policy/`: read and written by name, compiled for callers."""
+    """The policies below `sys/policy/`, accessed by name and compiled into ACLs for callers."""
 
     def __init__(self, barrier: PolicyBarrier, now: Callable[[], float] = time.time) -> None:
-        """Nothing is read before it is asked for. `now` is Unix seconds."""
+        """Set up the store, which loads policies on demand. `now` returns Unix seconds."""
         self._barrier = barrier
         self._now = now
         self._view = barrier.view("sys/policy/acl/")
@@ -93,15 +93,15 @@ class PolicyStore:
             await self._put("default", DEFAULT_TEXT)
 
     def names(self) -> list[str]:
-        """Sorted names of all policies, then `root`; internal ones are left out."""
+        """Return the sorted policy names followed by `root`, omitting internal policies."""
         return [*sorted({*self._view.walk(), "default"} - INTERNAL), "root"]
 
     def exists(self, name: str) -> bool:
-        """Whether a policy of that name can be read."""
+        """Return whether a policy with this name exists."""
         return self.read(name) is not None
 
     def read(self, name: str) -> StoredPolicy | None:
-        """A policy by its name in any case; `root` has an empty text."""
+        """Return a policy by its case-insensitive name. The text of `root` is empty."""
         name = name.lower()
         if name in IMMUTABLE:
             return _BUILTIN[name]
@@ -130,7 +130,7 @@ class PolicyStore:
         await tx.commit()
 
     async def delete(self, name: str) -> None:
-        """Drop a policy; one that is not there is no error. Raises BadRequest for those that must stay."""
+        """Delete a policy if it exists. Raises BadRequest for built-in policies."""
         name = name.lower()
         if name in IMMUTABLE:
             raise BadRequest(f'cannot delete "{name}" policy')
@@ -143,10 +143,10 @@ class PolicyStore:
     # --- compiled -------------------------------------------------------------------------------------
 
     def compiled(self, names: tuple[str, ...], identity: IdentityContext | None = None, *, at_once: bool = True) -> ACL:
-        """The compiled rules of a caller with these policies and this identity. Names without a policy grant nothing.
+        """Return the ACL for a caller's policies and identity. Unknown policy names grant nothing.
 
-        Kept while the policies are the same; with templates, while the identity is equal, too. Raises PolicyUnread in
-        place of doing long work unless it is needed `at_once`.
+        The ACL is cached until the policies change or, with templates, the identity changes. If `at_once` is false,
+        raises PolicyUnread instead of compiling large policies inline.
         """
         bundle = self._bundle(names, at_once=at_once)
         if not bundle.templated:
@@ -164,7 +164,7 @@ class PolicyStore:
         return acl
 
     async def read_ahead(self, names: tuple[str, ...], identity: IdentityContext | None = None) -> None:
-        """Do on a thread what `compiled` has raised PolicyUnread for; once for all who wait for the same."""
+        """Compile on a thread after `compiled` raised PolicyUnread. Concurrent callers share the cached result."""
         async with self._reading:
             try:
                 self.compiled(names, identity, at_once=False)
@@ -199,7 +199,7 @@ class PolicyStore:
         return [stored for name in dict.fromkeys(names) if (stored := self._granting(name)) is not None]
 
     def _granting(self, name: str) -> StoredPolicy | None:
-        """A policy that a token names; a name that storage refuses belongs to none."""
+        """Return a policy that a token names. A name that storage rejects is treated as an unknown policy."""
         try:
             return self.read(name)
         except InputRefused:
@@ -208,11 +208,11 @@ class PolicyStore:
     # --- password policies ----------------------------------------------------------------------------
 
     def password_names(self) -> list[str]:
-        """Sorted names of the password policies."""
+        """Return the sorted names of the password policies."""
         return self._passwords.walk()
 
     def password_read(self, name: str) -> str | None:
-        """The text of a password policy."""
+        """Return the text of a password policy, or None if it does not exist."""
         found = self._passwords.get_checked(name, _decode_password)
         return None if found is None else found[0]
 
@@ -235,13 +235,13 @@ class PolicyStore:
         await tx.commit()
 
     async def password_delete(self, name: str) -> None:
-        """Drop a password policy; one that is not there is no error."""
+        """Delete a password policy if it exists."""
         with self._passwords.transaction() as tx:
             tx.delete(name)
         await tx.commit()
 
     def generate_password(self, name: str) -> str:
-        """A password by the named policy, or by the usual rules if no name is given. Raises NotFound."""
+        """Generate a password from the named policy, or from the default policy if `name` is empty. Raises NotFound."""
         if not name:
             return self._generator.generate(DEFAULT_POLICY)
         found = self._passwords.get_checked(name, _decode_password)
@@ -251,13 +251,13 @@ class PolicyStore:
 
 
 def _decode(record: bytes) -> StoredPolicy:
-    """A stored policy; one that no longer parses stops whoever needs it rather than losing its denials."""
+    """Decode a stored policy without parsing it. An invalid policy fails on use, so its deny rules are never lost."""
     fields: dict[str, Any] = unpack(record)
     return StoredPolicy(fields["name"], fields["text"])
 
 
 async def _aside(size: int, work: Callable[..., T], *args: Any) -> T:
-    """Do something with a text of so many characters, on a thread if it is long."""
+    """Run `work` inline, or on a thread if its input of `size` characters is large."""
     return work(*args) if size <= INLINE_CHARACTERS_MAX else await asyncio.to_thread(work, *args)
 
 
@@ -269,7 +269,7 @@ def _require_short(policies: Iterable[Policy | StoredPolicy]) -> None:
 def _compile(
     found: list[StoredPolicy], generation: int, known: Bundle | None, identity: IdentityContext | None, now: float
 ) -> tuple[Bundle, ACL]:
-    """The rules of stored policies, of `known` ones if they are the same."""
+    """Compile stored policies, reusing the bundle `known` if they are unchanged."""
     if known is None or not _are_same(known, found):
         known = Bundle(tuple(stored.parsed() for stored in found), generation)
     return known, known.compiled(identity if known.templated else None, now)
@@ -281,13 +281,13 @@ def _decode_password(record: bytes) -> tuple[str, PasswordPolicy]:
 
 
 def _are_same(bundle: Bundle, found: list[StoredPolicy]) -> bool:
-    """The same objects: the view gives the same one while its record is unchanged."""
+    """Compare policies by identity: the view returns the same object while a record is unchanged."""
     mine = bundle.policies
     return len(mine) == len(found) and all(one is other.known for one, other in zip(mine, found, strict=True))
 
 
 def _keep(table: dict[Any, Any], key: Any, value: Any, size_max: int) -> None:
-    """Put into a bounded table; what has been there longest goes first."""
+    """Insert into a bounded cache, evicting the oldest entries first."""
     table.pop(key, None)
     while len(table) >= size_max:
         del table[next(iter(table))]

@@ -11,9 +11,9 @@ from strongroom_node.sdk.spelling import Spelling
 
 
 class RuleTable:
-    """Rules of any number of policies, those of one pattern merged.
+    """The rules of any number of policies, merged by pattern.
 
-    `known` is a table that is asked beside this one: what it has of the same patterns is merged in here, too.
+    `known` is a table that is consulted alongside this one. Its rules for the same patterns are also merged in here.
     """
 
     __slots__ = (
@@ -30,13 +30,13 @@ class RuleTable:
     )
 
     def __init__(self, rules: Iterable[Placed], now: float = 0.0, known: "RuleTable | None" = None) -> None:
-        """Compile the rules that hold at `now` (Unix seconds)."""
+        """Compile the rules that have not expired at `now` (Unix seconds)."""
         self.expires: float = 0.0
-        """Unix seconds at which a rule ends and this value must be built anew; 0 for never."""
+        """Unix time at which the first rule expires and the table must be rebuilt; 0 for never."""
         self._patterns: dict[str, Permission] = {}
         self._rules: list[Placed] = []
         self._spelled: dict[Spelling, RuleTable] = {}
-        before = {} if known is None else known._patterns  # noqa: SLF001  -- of its own class
+        before = {} if known is None else known._patterns  # noqa: SLF001  -- same class
         for policy, path, rule in rules:
             if rule.expires:
                 if now >= rule.expires:
@@ -51,7 +51,7 @@ class RuleTable:
         prefixes: dict[str, Permission] = {}
         segments: dict[str, Permission] = {}
         for path, permission in self._patterns.items():
-            # A segment that only begins with `+` makes such a rule too, as in Vault; it is matched as it is written.
+            # As in Vault, a segment that merely starts with `+` also makes this a segment rule, but matches literally.
             if path == "+" or "/+" in path or path.startswith("+/"):
                 segments[path] = permission
             elif path.endswith("*"):
@@ -65,7 +65,7 @@ class RuleTable:
         self._segments = SegmentRules(segments) if segments else None
 
     def spelled(self, spelling: Spelling, known: "RuleTable | None" = None) -> "RuleTable":
-        """The rules for such paths with names in their one spelling, those that are now of one pattern merged."""
+        """Return the rules that `spelling` concerns, with canonical names. Patterns that become equal are merged."""
         found = self._spelled.get(spelling)
         if found is None:
             concerned = (placed for placed in self._rules if spelling.concerns(placed[1]))
@@ -75,13 +75,13 @@ class RuleTable:
 
     @property
     def has_wildcards(self) -> bool:
-        """Whether any rule is for more than one path."""
+        """Return whether any rule has a wildcard."""
         return len(self.exact) < len(self._patterns)
 
     def wild(self, path: str) -> Entry | None:
-        """Of the rules with wildcards that a path falls under, the one with the highest priority.
+        """Return the matching wildcard rule with the highest priority.
 
-        The longest prefix is the last entry that sorts before the path, or an entry that this one begins with.
+        The longest matching prefix is the last entry that sorts before the path, or a prefix of that entry.
         """
         index = bisect_right(self._prefixes, path) - 1
         while index >= 0 and not path.startswith(self._prefixes[index]):
@@ -93,7 +93,7 @@ class RuleTable:
         return entry if segment is None or entry[0] > segment[0] else segment
 
     def grants_below(self, prefix: str) -> bool:
-        """Whether any rule permits something below a mount's path, given with its final slash."""
+        """Return whether any rule permits something below a mount path, given with its trailing slash."""
         if any(self.exact[path].grants for path in _starting_with(self._exact_paths, prefix)):
             return True
         start = bisect_left(self._prefixes, prefix)
@@ -103,7 +103,7 @@ class RuleTable:
         return self._segments is not None and self._segments.reaches_below(prefix)
 
     def shown(self) -> tuple[dict[str, Any], dict[str, Any]]:
-        """Exact rules and prefixes as sys/internal/ui/resultant-acl has them."""
+        """Format the exact and prefix rules for sys/internal/ui/resultant-acl."""
         globs = zip(self._prefixes, self._entries, strict=True)
         return (
             {path: self.exact[path].shown() for path in self._exact_paths},
@@ -117,7 +117,7 @@ def _prefix_entry(path: str, permission: Permission) -> Entry:
 
 
 def _enclosing(ordered: list[str]) -> list[int]:
-    """For each entry of a sorted list, the index of the longest other entry it begins with; -1 for none."""
+    """Return, for each entry of a sorted list, the index of the longest other entry that is its prefix, or -1."""
     chain: list[int] = []
     open_: list[int] = []
     for index, path in enumerate(ordered):

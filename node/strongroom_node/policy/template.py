@@ -10,7 +10,7 @@ from strongroom_node.sdk.names import PATH_MARKS
 
 
 class TemplateInvalid(ValueError):
-    """The braces of a template do not pair up."""
+    """The braces of a template are unbalanced."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class AliasContext:
 
 @dataclass(frozen=True, slots=True)
 class GroupContext:
-    """The values of a group that has the caller, directly or through another group, for templates."""
+    """The template values of a group of which the caller is a direct or indirect member."""
 
     id: str
     name: str
@@ -45,7 +45,7 @@ class IdentityContext:
 
 
 def check_template(path: str) -> bool:
-    """True if the path holds templates. Raises TemplateInvalid if braces do not pair up."""
+    """Return whether the path contains templates. Raises TemplateInvalid if its braces are unbalanced."""
     first, *rest = path.split("{{")
     if "}}" in first or any(piece.count("}}") != 1 for piece in rest):
         raise TemplateInvalid("unbalanced templating characters")
@@ -53,10 +53,10 @@ def check_template(path: str) -> bool:
 
 
 def fill_text(text: str, identity: IdentityContext | None, refused: str = "") -> str | None:
-    """A text with its templates filled in, or None if one has no value, or one with a `refused` character.
+    """Fill in the templates of a string. Return None if a value is missing or contains a `refused` character.
 
-    Callers may choose their names and some of their metadata. Whatever of it becomes part of a rule goes through here,
-    with the marks of that rule refused: a value must not make it mean more than its author wrote.
+    Callers can choose their names and some of their metadata. Every such value that becomes part of a rule must pass
+    through here, with the rule's special characters in `refused`. Otherwise a value could widen the rule.
     """
     first, *rest = text.split("{{")
     made = [first]
@@ -72,10 +72,10 @@ def fill_text(text: str, identity: IdentityContext | None, refused: str = "") ->
 def fill_rules(
     rules: Iterable[Placed], identity: IdentityContext | None
 ) -> tuple[list[Placed], tuple[OpenDenial, ...]]:
-    """Templated rules as they stand for a caller.
+    """Fill in templated rules for a caller.
 
-    One without a value is left out, as in Vault. One with a value that means something in a path is left out if it
-    grants; if it denies, it denies every segment in the value's place.
+    As in Vault, a rule with a missing value is dropped. If a value contains a special path character, a granting rule
+    is dropped, and a deny rule matches any segment in that position.
     """
     filled: list[Placed] = []
     denials: list[OpenDenial] = []
@@ -88,7 +88,7 @@ def fill_rules(
 
 
 def _with_holes(path: str, identity: IdentityContext | None) -> str | None:
-    """The path with a hole for each value that means something in it; None if a template has no value."""
+    """Fill in a path, with `HOLE` for each value that has a special path character. Return None if one is missing."""
     first, *rest = path.split("{{")
     made = [first]
     for piece in rest:
@@ -101,7 +101,7 @@ def _with_holes(path: str, identity: IdentityContext | None) -> str | None:
 
 
 def _select(selector: str, identity: IdentityContext) -> str:
-    """The value a selector names; empty if there is none."""
+    """Return the value that a selector names, or an empty string."""
     if selector.startswith("identity.entity."):
         return _of_entity(selector.removeprefix("identity.entity."), identity)
     if selector.startswith("identity.groups."):
