@@ -1,6 +1,6 @@
-"""Audit: a record of every request and of its answer.
+"""Audit logging of every request and response.
 
-`broker` makes the entries (`entry`, `hashing`), `writer` stores them durably in the `spool`, and a `feeder` for each
-device delivers them to it (`sink`, `devices/`). `chain` and `anchors` make later changes to the records visible.
-`auditing` starts and stops all of these.
+`broker` builds the entries (`entry`, `hashing`), `writer` stores them durably in the `spool`, and one `feeder` per
+device delivers them (`sink`, `devices/`). `chain` and `anchors` make the records tamper-evident. `auditing` starts and
+stops these components.
 """

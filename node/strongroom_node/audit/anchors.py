@@ -1,7 +1,7 @@
-"""Anchors: links of every chain of audit records that the cluster's store keeps, the newest one and one for each day.
+"""Anchors: links of each audit hash chain, kept in replicated storage. The latest link of each day is retained.
 
-Every few seconds each node sends the newest links of its chains to the active one. Somebody who can write to a node's
-disk, or to a device's log, can therefore not change older records without being found out.
+Every few seconds, each node sends the latest links of its chains to the active node. An attacker with write access to a
+node's disk or a device's log therefore cannot alter older records undetected.
 """
 
 import re
@@ -20,14 +20,14 @@ from strongroom_storage.transaction import Transaction
 _log = structlog.get_logger("audit")
 
 DAYS_MAX: Final = 400
-"""How long an archived file can be verified alone. After that, verifying it needs the files that followed."""
+"""Days for which an archived file can be verified on its own. After that, the subsequent files are needed too."""
 
 _CHAIN: Final = re.compile(r"[0-9a-f]{16}")
 _HASH: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class Told(NamedTuple):
-    """The newest link of a chain, as its node sends it. `device` is the device's path."""
+    """The latest link of a chain, as reported by its node. `device` is the device's path."""
 
     chain: str
     device: str
@@ -53,19 +53,19 @@ class Anchors:
         self._now = now
 
     def chains(self) -> dict[str, Anchor]:
-        """The newest link of every chain."""
+        """Return the latest anchor of every chain."""
         found = ((name, self.of(name)) for name in (folder.rstrip("/") for folder in self._view.list_page()))
         return {name: anchors[-1] for name, anchors in found if anchors}
 
     def of(self, chain: str) -> list[Anchor]:
-        """The anchors of a chain, oldest first."""
+        """Return the anchors of a chain, oldest first."""
         if not _CHAIN.fullmatch(chain):
             return []
         found = (self._view.get_checked(f"{chain}/{day}", _decode) for day in self._view.list_page(chain))
         return [anchor for anchor in found if anchor is not None]
 
     async def heard(self, node: str, payload: bytes) -> None:
-        """Store the links that another node has sent, encoded. Raises BadRequest, StorageError."""
+        """Decode and store the links that another node sent. Raises BadRequest or StorageError."""
         try:
             told = msgspec.msgpack.decode(payload, type=list[Told])
         except msgspec.DecodeError as error:
@@ -73,7 +73,7 @@ class Anchors:
         await self.note(node, told)
 
     async def note(self, node: str, told: Sequence[Told]) -> None:
-        """Store the newest links of a node. Raises BadRequest for values that no node sends, StorageError."""
+        """Store a node's latest links. Raises BadRequest if they are malformed, or StorageError."""
         if len(told) > 2 * DEVICES_MAX or not all(map(_is_sound, told)):
             raise BadRequest("links of audit chains have a wrong shape")
         with self._view.transaction() as tx:

@@ -1,7 +1,7 @@
-"""Starts and stops the parts of audit on this node, and enables and disables devices.
+"""The lifecycle of audit logging on this node, including enabling and disabling devices.
 
-Delivery begins at the first unseal and ends with the process, not with a seal, so that devices get the record of the
-sealing too.
+Delivery starts at the first unseal and continues until the process exits, so that devices also receive the record of a
+seal request.
 """
 
 import asyncio
@@ -35,20 +35,20 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("audit")
 
 LOOK_SECONDS: Final = 1.0
-"""How soon a node takes up a device that was enabled through another one."""
+"""Poll interval for devices that were enabled through another node."""
 
 ANCHOR_SECONDS: Final = 5.0
-"""How often the newest links go to the cluster. Younger records could still be changed unnoticed."""
+"""Interval for sending the latest links to the cluster. More recent records could still be altered undetected."""
 
 STOP_SECONDS_MAX: Final = 2.0
-"""How long devices may take the rest when the process ends. Undelivered records stay in the spool."""
+"""Timeout for the final delivery at shutdown. Undelivered records stay in the spool."""
 
 Tell = Callable[[list[Told]], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """Limits for anybody who may enable audit devices, from the configuration."""
+    """Restrictions that the server configuration places on enabling audit devices."""
 
     folders: Folders = field(default_factory=Folders)
     allows_devices: bool = True
@@ -56,7 +56,7 @@ class Rules:
 
 
 class Auditing:
-    """`open` at the start of the process, `begin` after each unseal, `close` at the end."""
+    """The audit components of a node. Call `open` at startup, `begin` after each unseal and `close` at shutdown."""
 
     def __init__(
         self,
@@ -67,9 +67,9 @@ class Auditing:
         now: Callable[[], float],
         rules: Rules,
     ) -> None:
-        """`folder` is the storage folder; None for a node whose store ends with it, and so its spool.
+        """Create the components. `folder` is the storage directory, or None for a temporary spool.
 
-        `tell` brings the newest links to the active node.
+        `tell` sends the latest links to the active node.
         """
         self.rules = rules
         self.table = DeviceTable(barrier)
@@ -90,20 +90,20 @@ class Auditing:
         self._told: list[Told] = []
         self._anchored_at = 0.0
 
-    # --- life
+    # --- lifecycle
 
     def open(self) -> None:
-        """Continue the spool of an earlier process. Raises OSError."""
+        """Recover the spool of a previous process, if there is one. Raises OSError."""
         if self.spool.folder.exists():
             self.spool.open()
 
     def begin(self) -> None:
-        """Deliver to the enabled devices, now that the barrier is open."""
+        """Start delivering to the enabled devices once the barrier is unsealed."""
         if self._looking is None:
             self._looking = asyncio.get_running_loop().create_task(self._look_after(), name="audit")
 
     async def seal(self) -> None:
-        """Send the newest links and forget the salts, before the barrier closes."""
+        """Send the latest links and drop the cached salts before the barrier is sealed."""
         with suppress(TimeoutError, StorageError, RequestError):
             self._links = self._newest_links()
             async with asyncio.timeout(LOOK_SECONDS):
@@ -111,8 +111,8 @@ class Auditing:
         self.broker.forget()
 
     async def close(self) -> None:
-        """Write the rest, and deliver as much of it as devices take within a short time."""
-        await asyncio.sleep(0)  # the broker writes down what was said last
+        """Flush pending records to the spool, and deliver as many as possible within `STOP_SECONDS_MAX`."""
+        await asyncio.sleep(0)  # let the broker write its queued entries
         await self.writer.close()
         with suppress(TimeoutError):
             async with asyncio.timeout(STOP_SECONDS_MAX):
@@ -134,7 +134,7 @@ class Auditing:
     # --- devices
 
     async def enable(self, device: Device) -> None:
-        """Enable a device on every node, once this one could open it. Raises BadRequest."""
+        """Test a device on this node, then enable it on every node. Raises BadRequest."""
         rules, options = self.rules, device.options
         if not rules.allows_devices:
             raise BadRequest("the configuration does not allow audit devices to be enabled through the API")
@@ -150,22 +150,22 @@ class Auditing:
         _log.info("audit device enabled", device=device.path, type=device.type)
 
     async def disable(self, path: str) -> None:
-        """Disable a device on every node. It never gets its undelivered records."""
+        """Disable a device on every node. Its undelivered records are dropped."""
         await self.table.remove(path)
         self._changed.set()
 
     def reload(self, rules: Rules) -> None:
-        """Apply other limits, and open the files and connections of all devices anew, as after a rotation."""
+        """Apply new restrictions, and reopen the files and connections of all devices, as log rotation requires."""
         self.rules = rules
         for feeder, _ in self._feeders.values():
             feeder.reopen()
 
     @property
     def feeders(self) -> list[Feeder]:
-        """The feeders, one for each enabled device."""
+        """Return the feeders, one for each enabled device."""
         return [feeder for feeder, _ in self._feeders.values()]
 
-    # --- all the time
+    # --- background work
 
     def _written(self) -> None:
         """Wake the feeders, because new records are durable."""
@@ -185,7 +185,7 @@ class Auditing:
                     if monotonic() >= self._anchored_at + ANCHOR_SECONDS:
                         self._anchored_at = monotonic()
                         await self._send_links()
-                    # Sent at the next look: by then a healthy device has these records.
+                    # Sent on a later iteration, by which time a healthy device has these records.
                     self._links = self._newest_links()
             except (StorageError, RequestError, OSError) as error:
                 _log.warning("audit is not looked after", error=type(error).__name__, reason=str(error)[:200])
@@ -194,7 +194,7 @@ class Auditing:
                     await self._changed.wait()
 
     def _take_up(self, devices: Mapping[str, Device]) -> None:
-        """Start feeders for newly enabled devices, and end those of disabled ones."""
+        """Start feeders for newly enabled devices, restart failed ones, and stop those of disabled devices."""
         wanted = {device.uuid: device for device in devices.values()}
         for uuid in self._feeders.keys() - wanted.keys():
             feeder, task = self._feeders.pop(uuid)
@@ -221,9 +221,9 @@ class Auditing:
         self._feeders[device.uuid] = feeder, task
 
     def _release(self) -> None:
-        """Delete the part of the spool that every device has."""
+        """Delete the spool segments that every device has received."""
         if not self._barrier.is_sealed and self.table.all() is not self._taken_up:
-            return  # somebody else may need it
+            return  # a newly enabled device may still need them
         position = min((feeder.position for feeder, _ in self._feeders.values()), default=self.spool.end)
         try:
             self.spool.release(position)
@@ -243,13 +243,13 @@ class Auditing:
 
 
 def new_device(path: str, kind: str, description: str, options: dict[str, str], *, local: bool) -> Device:
-    """A new device, with an id and a salt of its own."""
+    """Create a device with a random ID and salt."""
     return Device(uuid=random_uuid(), path=path, type=kind, description=description, options=options, local=local,
                   salt=new_salt())  # fmt: skip
 
 
 def _try(sink: Sink) -> None:
-    """Open a device once. Raises BadRequest if that fails."""
+    """Test that a sink can be opened. Raises BadRequest if it cannot."""
     try:
         sink.open()
     except (SinkFailed, OSError) as error:

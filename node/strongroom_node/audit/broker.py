@@ -1,7 +1,7 @@
-"""The step of a request that audits it: makes the entries for each device and has them stored.
+"""The audit step of the request pipeline: builds the entries for each device and submits them for storage.
 
-A request that may change something waits until its entry is durable. A request that only reads does not wait: its entry
-and that of its answer are written together, and the answer waits for both.
+A request that may change state waits until its entry is durable. A read-only request does not: its request and response
+entries are written together, and the response waits for both.
 """
 
 import asyncio
@@ -35,31 +35,31 @@ _DEVICES: Final = "sys/audit"
 
 
 class NotRecorded(Internal):
-    """A request that is refused because its record, or that of its answer, could not be kept."""
+    """The request failed because its request or response entry could not be stored."""
 
 
 class _Trace(msgspec.Struct):
-    """The audit's notes on one request, from its entry to that of its answer. `Request.audited` holds them.
+    """The audit state of one request, from its request entry to its response entry, held in `Request.audited`.
 
-    They hold no reference to the request: only the garbage collector could free such a pair.
+    It must not refer back to the request: only the garbage collector could free such a reference cycle.
     """
 
     makers: dict[str, EntryMaker]
     time: str
     error: str = ""
     answer: tuple[str, str, Response | None] | None = None
-    """Time, error and response of the answer."""
+    """The timestamp, error text and response for the response entry."""
     shared: dict[str, SharedPart] = {}
     ticket: Ticket | None = None
     is_lost: bool = False
 
     def __repr__(self) -> str:
-        """Without the answer."""
+        """Omit the response, which may contain secrets."""
         return f"<_Trace of {self.time}>"
 
 
 class AuditBroker:
-    """Makes the entries of all enabled devices. Without a device nothing is recorded, as in a new Vault."""
+    """The source of audit entries for all enabled devices. As in Vault, nothing is recorded without a device."""
 
     def __init__(
         self,
@@ -68,35 +68,35 @@ class AuditBroker:
         headers: Callable[[], dict[str, Any]],
         now: Callable[[], float] = time.time,
     ) -> None:
-        """`headers` says by lower-case name which request headers entries show, and whether as HMAC."""
+        """Set up the broker. `headers` returns the audited request headers by lowercase name, with their HMAC flag."""
         self.keeper = keeper
         self.requests_lost = self.responses_lost = 0
-        """Counts of requests and answers that were refused because their record could not be stored."""
+        """Numbers of requests and responses that failed because their record could not be stored."""
         self._table, self._headers, self._now = table, headers, now
         self._devices: Mapping[str, Device] = {}
         self._makers: dict[str, EntryMaker] = {}
-        self._epoch: int | None = None  # in which these were compared with the store
+        self._epoch: int | None = None  # the epoch at which the devices were last validated
         self._queued: list[tuple[_Trace, Request]] = []
         self._ticket: Ticket | None = None
-        self._time = ""  # when the first of those that are queued came
+        self._time = ""  # timestamp of the first queued entry
 
     @property
     def is_enabled(self) -> bool:
-        """Whether a device records."""
+        """Return whether any audit device is enabled."""
         return bool(self._current())
 
     def concerns(self, request: Request) -> bool:
-        """Whether the answer to a request has to be recorded."""
+        """Return whether the response to a request must be audited."""
         return request.audited is not None or self.is_enabled
 
     def forget(self) -> None:
-        """Forget the salts, because the barrier closes. Requests under way keep theirs."""
+        """Drop the cached salts because the barrier is being sealed. In-flight requests keep theirs."""
         self._devices, self._makers, self._epoch = {}, {}, None
 
     async def request(self, request: Request, *, acts: bool = True) -> None:
-        """Record a request that is about to be answered. Returns when that is durable if the request `acts`.
+        """Audit a request before it is handled. If the request `acts`, wait until the entry is durable.
 
-        To be called if `is_enabled` has just said so. Raises NotRecorded if it cannot be kept.
+        Call this right after `is_enabled` returned true. Raises NotRecorded if the entry cannot be stored.
         """
         trace = request.audited = _Trace(self._makers, self._time_now())
         ticket = trace.ticket = self._queue(trace, request)
@@ -108,15 +108,15 @@ class AuditBroker:
                 raise NotRecorded(NOTHING_DONE) from lost
 
     async def response(self, request: Request, response: Response | None, error: BaseException | None) -> None:
-        """Record an answer, or the error in its place; returns when that is durable.
+        """Audit a response or error, and wait until the entry is durable.
 
-        Raises NotRecorded if it cannot be kept, or if the request's own entry was not.
+        Raises NotRecorded if this entry or the request entry cannot be stored.
         """
         trace: _Trace | None = request.audited
         if error is not None and (isinstance(error, NotRecorded) or (trace is None and _is_of_no_interest(error))):
             return
         now, text = self._time_now(), "" if error is None else _error_text(error)
-        if trace is None:  # it was refused before it was recorded
+        if trace is None:  # the request was rejected before it was audited
             trace = _Trace(self._current(), now, text)
         trace.answer = now, text, response
         ticket = self._queue(trace, request)
@@ -126,20 +126,20 @@ class AuditBroker:
             self.responses_lost += 1
             raise NotRecorded(WITHHELD) from lost
 
-    # --- entries of one pass of the event loop are made together, which takes half the time of making each alone
+    # --- batching: building the entries of one event loop iteration together halves their cost
 
     def _time_now(self) -> str:
-        """The time in RFC 3339, the same for one pass."""
+        """Return the RFC 3339 timestamp, which all entries of a batch share."""
         if self._ticket is None:
             self._time = format_micros(micros(self._now()))
         return self._time
 
     def _queue(self, trace: _Trace, request: Request) -> Ticket:
-        """Queue the missing entries of a request. Its ticket settles when they are durable, or fails: RecordLost."""
+        """Queue a request's pending entries. The ticket resolves when they are durable, or fails with RecordLost."""
         if self._ticket is not None and trace.ticket is self._ticket:
-            return self._ticket  # the request is still in the queue, so its answer is written with it
+            return self._ticket  # the request is still queued, so both entries are written together
         if _is_of_devices(request) and request.is_allowed:
-            # An operator must be able to remove a dead device even when there is no room for other records.
+            # An operator must be able to disable a failed device even when the spool is full.
             self._write_queued()
             records: list[tuple[str, bytes]] = []
             self._add_entries(records, trace, request)
@@ -159,14 +159,14 @@ class AuditBroker:
         for trace, request in queued:
             try:
                 self._add_entries(records, trace, request)
-            except Exception as error:  # noqa: BLE001  -- the other requests of the group must not wait for ever
+            except Exception as error:  # noqa: BLE001  -- the other requests of the batch must not hang
                 trace.is_lost = True
                 _log.error("audit entry cannot be made, its request is refused", error=type(error).__name__)
         kept = self.keeper.record(records)
         kept.on_settled(lambda: ticket.settle(0) if kept.error is None else ticket.fail(kept.error))
 
     def _add_entries(self, records: list[tuple[str, bytes]], trace: _Trace, request: Request) -> None:
-        """Make the missing entries for all devices. A device that this request enabled gets both."""
+        """Build the pending entries for all devices. A device that this request enabled receives both entries."""
         answer = trace.answer
         if answer is not None and _is_of_devices(request):
             trace.makers = {**trace.makers, **self._current()}
@@ -180,12 +180,12 @@ class AuditBroker:
                 records.append((device, maker.response(shared, request, response, time, error)))
 
     def hash(self, path: str, text: str) -> str | None:
-        """The HMAC that the device at a path records instead of a text; None if there is no such device."""
+        """Return the HMAC of a string as the device at `path` records it, or None if there is no such device."""
         device = self._table.all().get(path)
         return None if device is None else self._current()[device.uuid].hasher.text(text)
 
     def _current(self) -> dict[str, EntryMaker]:
-        """The makers of entries by device; none while the barrier is sealed."""
+        """Return the entry makers by device ID. There are none while the barrier is sealed."""
         barrier = self._table.barrier
         epoch = barrier.backend.epoch
         if epoch == self._epoch and not barrier.is_sealed:
@@ -207,12 +207,12 @@ def _maker(device: Device) -> EntryMaker:
 
 
 def _is_of_devices(request: Request) -> bool:
-    """Whether the request lists, enables or disables devices, which needs sudo."""
+    """Return whether the request lists, enables or disables devices, which requires sudo."""
     return request.path.startswith(_DEVICES) and request.path[len(_DEVICES) :][:1] in {"", "/"}
 
 
 async def _kept(trace: _Trace, ticket: Ticket) -> None:
-    """Wait until the entries of a request are durable, up to those of `ticket`. Raises RecordLost."""
+    """Wait until a request's entries are durable, up to those of `ticket`. Raises RecordLost."""
     if trace.ticket is not None and trace.ticket is not ticket:
         await trace.ticket
     await ticket
@@ -221,12 +221,12 @@ async def _kept(trace: _Trace, ticket: Ticket) -> None:
 
 
 def _is_of_no_interest(error: BaseException) -> bool:
-    """Whether a refusal needs no record here: the active node records the request, or it was over a rate limit."""
+    """Return whether an error needs no entry here: the active node audits the request, or it was rate-limited."""
     return isinstance(error, NotActive) or (isinstance(error, TooManyRequests) and not error.is_recorded)
 
 
 def _error_text(error: BaseException) -> str:
-    """The error as entries show it. Messages hold no secrets; an unexpected exception shows only its type."""
+    """Format an error for an entry. Messages contain no secrets; an unexpected exception shows only its type."""
     if isinstance(error, RequestError):
         return "; ".join(map(str, error.messages))
     if isinstance(error, asyncio.CancelledError):

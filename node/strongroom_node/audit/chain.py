@@ -1,9 +1,9 @@
-"""Hash chains over a device's records, which reveal removed, edited, reordered and repeated records. Pure.
+"""Hash chains over a device's records, which reveal removed, edited, reordered and duplicated records. No I/O.
 
-A line ends with `"chain":{"id":ID,"number":N,"previous":HASH,"hash":HASH}}`. `hash` is the SHA-256 of all that stands
-in the line before `,"hash"`, and `previous` is the hash of the record before. A file alone cannot prove that its end is
-not cut off, nor that it was not written anew as a whole. So the newest link of every chain goes into the replicated log
-every few seconds (`anchors`), and files are verified against that.
+A line ends with `"chain":{"id":ID,"number":N,"previous":HASH,"hash":HASH}}`. `hash` is the SHA-256 of the line up to
+`,"hash"`, and `previous` is the hash of the preceding record. A file alone cannot prove that it was not truncated or
+rewritten entirely. The latest link of every chain is therefore written to the replicated log every few seconds
+(`anchors`), and files are verified against those links.
 """
 
 import hashlib
@@ -15,27 +15,27 @@ START: Final = "0" * 64
 """The previous hash of the first record of a chain."""
 
 FAULTS_MAX: Final = 100
-"""The most faults that a report names."""
+"""Verification stops after this many faults."""
 
 _CHAIN: Final = re.compile(
     rb',"chain":\{"id":"([0-9a-f]{16})","number":([1-9][0-9]{0,18}),"previous":"([0-9a-f]{64})","hash":"([0-9a-f]{64})"\}\}'
 )
 _NEW_HASH: Final = hashlib.sha256().copy
-"""Quicker than `hashlib.sha256`, which looks for the algorithm each time."""
+"""Faster than `hashlib.sha256`, which looks up the algorithm on every call."""
 
 _TAIL_BYTES_MAX: Final = 250
 _HASH_BYTES: Final = len(b',"hash":"') + 64 + len(b'"}}')
 
 
 class Link(NamedTuple):
-    """A record's number in its chain, and its hash, which depends on all records before."""
+    """A record's sequence number in its chain, and its hash, which depends on all preceding records."""
 
     number: int = 0
     hash: str = START
 
 
 class Record(NamedTuple):
-    """The chain, the link and the previous hash that a line states."""
+    """The chain ID, link and previous hash that a line claims."""
 
     chain: str
     link: Link
@@ -43,7 +43,7 @@ class Record(NamedTuple):
 
 
 def extend(chain: str, last: Link, bodies: Iterable[bytes]) -> tuple[list[bytes], Link]:
-    """The next records' lines, without line ends, and the newest link. A body is a JSON object that is not empty."""
+    """Chain `bodies` (non-empty JSON objects). Return their lines, without newlines, and the latest link."""
     number, previous = last
     lines = []
     for body in bodies:
@@ -57,7 +57,7 @@ def extend(chain: str, last: Link, bodies: Iterable[bytes]) -> tuple[list[bytes]
 
 
 def place(line: bytes) -> Record | None:
-    """The place that a line states, unverified; None if it states none."""
+    """Parse the chain fields of a line without verifying them. Return None if it has none."""
     found = _CHAIN.fullmatch(line, max(line.rfind(b',"chain":{"id":"', -_TAIL_BYTES_MAX), 0))
     if found is None:
         return None
@@ -66,19 +66,19 @@ def place(line: bytes) -> Record | None:
 
 
 def is_whole(line: bytes, record: Record) -> bool:
-    """Whether the hash matches the line."""
+    """Return whether the record's hash matches the line."""
     return hashlib.sha256(memoryview(line)[:-_HASH_BYTES]).hexdigest() == record.link.hash
 
 
 class Fault(NamedTuple):
-    """A fault and its line, counted from 1 over all files; 0 for the end."""
+    """A verification failure and its line number, counted from 1 across all files; 0 for the end of the input."""
 
     line: int
     what: str
 
 
 class Run(NamedTuple):
-    """The records that were read of a chain, from `first` to `last`. The anchors prove them up to `proved`."""
+    """The range of a chain's records that was read, from `first` to `last`. Anchors prove it up to `proved`."""
 
     first: int
     last: Link
@@ -100,11 +100,11 @@ def verify(
     *,
     is_archive: bool = False,
 ) -> Report:
-    """Verify lines, given with their line ends.
+    """Verify lines, which must include their newlines.
 
-    `known_of` gives what the cluster knows of a chain, hashes by number; nothing for a chain that is none of its own.
-    It is asked when the chain's first record is read. `prefix` is the device's option. The first record of a chain may
-    have any number, as after a rotation; the last one must not be older than the newest known, but in an archive.
+    `known_of` returns a chain's anchored hashes by record number, or nothing if the cluster does not know the chain. It
+    is called at the chain's first record. `prefix` is the device's `prefix` option. A chain may start at any number, as
+    it does after log rotation. Unless `is_archive` is set, it must reach the latest anchor.
     """
     runs: dict[str, Run] = {}
     known: dict[str, Mapping[int, str]] = {}

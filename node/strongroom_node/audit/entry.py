@@ -1,8 +1,8 @@
-"""Audit entries in Vault's format: one JSON object for a request, another for its answer, secrets replaced by HMACs.
+"""Audit entries in Vault's format: one JSON object per request and one per response, with HMACs in place of secrets.
 
-Entries are made for each request and each device, so that their cost counts. The part that both entries of a request
-share is encoded once. The part that all requests of one caller to one mount share is kept as encoded bytes, for as long
-as neither the token nor the mount changes.
+Entries are built for every request and device, so this is a hot path. The part that a request's two entries share is
+encoded once. The part common to all requests from one caller to one mount is cached in encoded form until the token or
+the mount changes.
 """
 
 from typing import Any, Final, NamedTuple
@@ -17,11 +17,11 @@ from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.token import TokenEntry, derive_client_id
 
 COMMON_MAX: Final = 4096
-"""Pairs of caller and mount whose common part is kept, at about 1 KiB each."""
+"""Maximum number of (caller, mount) pairs whose common part is cached, at about 1 KiB each."""
 
 TOLD_MAX: Final = 4096
 TOLD_BYTES_MAX: Final = 4096
-"""How many answers' data are kept in the form that is recorded, and how long these may be."""
+"""Limits for the cache of hashed response data: the number of entries, and the size of each."""
 
 _SECRET_HEADERS: Final = frozenset({"authorization", "cookie", "x-vault-token"})
 """Headers that are hashed even if the configuration asks for their plain value."""
@@ -39,24 +39,24 @@ class Style(NamedTuple):
 
 
 class _Common(NamedTuple):
-    """The part of an entry that requests of one caller to one mount share.
+    """The part of an entry that all requests from one caller to one mount share.
 
-    It is valid while the first three fields are those of the request. The others are encoded JSON.
+    It is valid while the first three fields match the request. The other fields are encoded JSON.
     """
 
     caller: TokenEntry | None
     identity_policies: tuple[str, ...]
     mount: Mount | None
     auth: bytes
-    """The whole value of `auth`."""
+    """The complete value of `auth`."""
     request: bytes
-    """Members of `request`, each with a comma behind it."""
+    """Members of `request`, each followed by a comma."""
     response: bytes
-    """The beginning of `response`: a brace, and members with a comma behind each."""
+    """The start of `response`: an opening brace, then members that are each followed by a comma."""
 
 
 class _Told(NamedTuple):
-    """An answer's data as they are recorded, in JSON; valid while the source and the mount are the same."""
+    """Cached response data, hashed and encoded as JSON. It is valid while the source and the mount are unchanged."""
 
     source: object
     mount: Mount | None
@@ -64,14 +64,14 @@ class _Told(NamedTuple):
 
 
 class SharedPart(msgspec.Struct):
-    """The part that the two entries of one request share. `request` is the whole value of that name, in JSON."""
+    """The part that the two entries of one request share. `request` is the complete JSON value of that member."""
 
     common: _Common
     request: bytes
 
 
 class _Particulars(msgspec.Struct):
-    """Members of `request` that every request has, each with its own values."""
+    """The members of `request` that are always present and vary per request."""
 
     id: str
     operation: Operation
@@ -81,7 +81,7 @@ class _Particulars(msgspec.Struct):
 
 
 class EntryMaker:
-    """Makes the entries of one device."""
+    """The builder of one device's entries."""
 
     def __init__(self, hasher: Hasher, style: Style) -> None:
         self.hasher = hasher
@@ -90,9 +90,9 @@ class EntryMaker:
         self._told: dict[str, _Told] = {}
 
     def shared_part(self, request: Request, headers: dict[str, Any]) -> SharedPart:
-        """The part that both entries share. Call it once the policies have decided on the request.
+        """Build the part that both entries share. Call this after the ACL check.
 
-        `headers` says by lower-case name which request headers to show, and whether as HMAC.
+        `headers` holds the audited request headers by lowercase name, with their HMAC flag.
         """
         caller, mount = request.auth, request.mount
         key = (caller and caller.key, mount and mount.uuid, request.granting_policies)
@@ -112,12 +112,12 @@ class EntryMaker:
         return SharedPart(common, _object(beginning, self._request(request, headers)))
 
     def request(self, shared: SharedPart, time: str, error: str) -> bytes:
-        """The entry of a request. `time` is in RFC 3339."""
+        """Build a request entry. `time` is in RFC 3339 format."""
         start = f'{{"time":"{time}","type":"request","auth":'.encode()
         return b"".join((start, shared.common.auth, b',"request":', shared.request, _of_error(error), b"}"))
 
     def response(self, shared: SharedPart, request: Request, response: Response | None, time: str, error: str) -> bytes:
-        """The entry of an answer, or of the refusal in its place."""
+        """Build the response entry for a response or an error."""
         auth = shared.common.auth
         if request.auth is None and response is not None and response.auth is not None:
             auth = _encode(self._new_token(response.auth))  # a login: the caller is known only now
@@ -191,7 +191,7 @@ class EntryMaker:
         for name, given in request.headers.items():
             wanted = headers.get(name.lower())
             if wanted is not None:
-                value = given.encode(errors="surrogateescape").decode(errors="replace")  # headers may hold any bytes
+                value = given.encode(errors="surrogateescape").decode(errors="replace")  # may be invalid UTF-8
                 is_hidden = wanted.get("hmac") or name.lower() in _SECRET_HEADERS
                 shown.setdefault(name.lower(), []).append(self._text(value) if is_hidden else value)
         return shown
@@ -217,7 +217,7 @@ class EntryMaker:
         return made
 
     def _data(self, request: Request, data: dict[str, Any], source: object) -> Any:
-        """What is recorded of an answer's data. Secrets are read again and again, and hashing one takes long."""
+        """Hash response data for an entry. The result is cached, because hashing is slow and secrets are reread."""
         mount = request.mount
         told = self._told.get(request.path)
         if told is not None and told.source is source and told.mount is mount:
@@ -225,7 +225,7 @@ class EntryMaker:
         if self._style.elide_list_responses and request.operation in LISTS:
             data = _elided(data)
         shown = self._tree(_recorded(request, data), mount.config.audit_non_hmac_response_keys if mount else ())
-        if source is None or self._style.log_raw:  # plaintext is not kept
+        if source is None or self._style.log_raw:  # never cache plaintext
             return shown
         encoded = msgspec.Raw(_encode(shown))
         if len(encoded) <= TOLD_BYTES_MAX:
@@ -254,7 +254,7 @@ class EntryMaker:
         return made
 
     def _metadata(self, told: dict[str, str]) -> dict[str, str]:
-        """Metadata of a token: who somebody is. But with its nonce an EC2 instance logs in again."""
+        """Return token metadata with `nonce` hashed, because an EC2 instance can use its nonce to log in again."""
         return {**told, "nonce": self._text(told["nonce"])} if "nonce" in told else told
 
     def _new_token(self, auth: Auth) -> dict[str, Any]:
@@ -308,22 +308,21 @@ def _of_mount(mount: Mount) -> dict[str, Any]:
 
 
 def _object(beginning: bytes, more: dict[str, Any]) -> bytes:
-    """A JSON object of a beginning, in which a comma follows each member, and of members that are not encoded yet."""
+    """Complete a JSON object: `beginning` holds encoded members, each followed by a comma; `more` is unencoded."""
     return beginning + _encode(more)[1:] if more else beginning.rstrip(b",") + b"}"
 
 
 def _of_error(error: str) -> bytes:
-    """The member `error` with a comma in front; empty without an error."""
+    """Encode the `error` member with a leading comma, or nothing if there is no error."""
     return b',"error":' + _encode(error) if error else b""
 
 
 def _without_empty(**members: Any) -> dict[str, Any]:
-    """The members that have a value."""
     return {name: value for name, value in members.items() if value}
 
 
 def _recorded(request: Request, data: dict[str, Any]) -> dict[str, Any]:
-    """The data without the fields that must not be recorded in any form (`Path.unrecorded`, in lower case)."""
+    """Remove the fields that must not be audited in any form (`Path.unrecorded`, in lowercase)."""
     declaration = request.declaration
     if declaration is None or not declaration.unrecorded:
         return data
@@ -331,7 +330,7 @@ def _recorded(request: Request, data: dict[str, Any]) -> dict[str, Any]:
 
 
 def _elided(data: dict[str, Any]) -> dict[str, Any]:
-    """A listing with the number of its keys instead of the keys."""
+    """Replace the keys of a list response with their count."""
     return {
         name: len(value) if name in {"keys", "key_info"} and isinstance(value, list | dict) else value
         for name, value in data.items()

@@ -1,4 +1,4 @@
-"""Delivers the records of the spool to one device: in order, and repeatedly until the device takes them."""
+"""Delivery of spooled records to one device, in order and with retries until the device accepts them."""
 
 import asyncio
 import os
@@ -18,12 +18,15 @@ from strongroom_node.sdk.errors import BadRequest
 _log = structlog.get_logger("audit")
 
 PAUSE_SECONDS: Final = 0.2
-"""The longest pause between two deliveries. Under load, many records are delivered at the cost of one."""
+"""The maximum delay between deliveries. Under load, the delay batches many records into one delivery."""
 
 _PAUSE_SECONDS_MIN: Final = 0.005
 _PAUSE_SECONDS_EACH: Final = 0.002
-"""Added to the pause for each record of the last delivery. Below 500 records a second pauses stay short, so that an
-operator finds a command in the log right after it; above that they grow to the longest within a few deliveries."""
+"""Delay added per record of the previous delivery.
+
+Below 500 records per second the delay stays short, so an operator sees a command in the log right away. Above that rate
+it reaches the maximum within a few deliveries.
+"""
 
 RETRY_SECONDS: Final = 0.5
 RETRY_SECONDS_MAX: Final = 30.0
@@ -34,16 +37,17 @@ _MARK: Final = struct.Struct(">QQ")
 
 
 class Feeder:
-    """Delivers to one device while `run` runs. The file `<device>.fed` beside the spool keeps the position."""
+    """The delivery task of one device. Its position is persisted in `<device>.fed` in the spool directory."""
 
     def __init__(self, device: Device, make: Callable[[], Sink], spool: Spool, on_fed: Callable[[], None]) -> None:
-        """`make` makes the sink, on the event loop: at the first delivery, and after `reopen`. It may raise BadRequest.
+        """Load the device's position. Raises OSError.
 
-        `on_fed` is called when the device has taken something. Raises OSError.
+        `make` creates the sink on the event loop, at the first delivery and after `reopen`; it may raise BadRequest.
+        `on_fed` is called after each successful delivery.
         """
         self.path = device.path
         self.position = Position()
-        """The device has every record before this position."""
+        """The device has received every record before this position."""
         self.refusal = ""
         """Why the last delivery failed; empty if it succeeded."""
         self._device, self._make, self._spool, self._on_fed = device.uuid, make, spool, on_fed
@@ -54,30 +58,30 @@ class Feeder:
         self._behind_since: float | None = None
         self._retry_seconds = RETRY_SECONDS
         self._delivered = 0
-        """How many records the last delivery had."""
+        """The number of records in the last delivery."""
         self._mark = os.open(spool.folder / f"{device.uuid}.fed", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         mark = os.pread(self._mark, _MARK.size, 0)
-        if len(mark) == _MARK.size and _MARK.unpack(mark) <= spool.end:  # else the spool is another one
+        if len(mark) == _MARK.size and _MARK.unpack(mark) <= spool.end:  # otherwise it is from another spool
             self.position = Position(*_MARK.unpack(mark))
 
     @property
     def lag_seconds(self) -> float:
-        """For how long the device has been behind."""
+        """Return how long the device has been behind."""
         return 0.0 if self._behind_since is None else monotonic() - self._behind_since
 
     @property
     def is_lagging(self) -> bool:
-        """Whether the device has been behind for so long that an operator should look at it."""
+        """Return whether the device has been behind for long enough to need an operator's attention."""
         return self.lag_seconds > LAGGING_SECONDS
 
     def wake(self) -> None:
-        """Note that the spool has new records."""
+        """Signal that the spool has new records."""
         if self._behind_since is None:
             self._behind_since = monotonic()
         self._woken.set()
 
     async def run(self) -> None:
-        """Deliver until cancelled. A delivery that has begun on the thread still ends."""
+        """Deliver records until canceled. A delivery in progress on the thread still completes."""
         self.wake()
         while True:
             await self._woken.wait()
@@ -92,26 +96,26 @@ class Feeder:
                 await self._go_on(began, end)
 
     async def until_fed(self) -> None:
-        """Wait until the device has everything that is in the spool now."""
+        """Wait until the device has received every record currently in the spool."""
         end = self._spool.end
         while self.position < end:
             self._fed.clear()
             await self._fed.wait()
 
     def reopen(self) -> None:
-        """Open the device anew at the next record: its file may have been rotated."""
+        """Reopen the device at the next delivery, because its file may have been rotated."""
         sink, self._sink = self._sink, None
         if sink is not None:
             self._executor.submit(sink.close)
 
     def close(self, *, is_gone: bool) -> None:
-        """Once `run` is to end: release the device when the thread is done with it. One that `is_gone` is forgotten."""
+        """Close the sink once the thread is idle; call when stopping `run`. `is_gone` also deletes the position."""
         self.reopen()
         self._executor.submit(self._release, is_gone)
         self._executor.shutdown(wait=False)
 
     async def _go_on(self, began: float, end: Position) -> None:
-        """After a delivery. `end` was the end of the spool when it began; under load there is more by now."""
+        """Update the state after a delivery. `end` is where the spool ended at its start; it may have grown since."""
         if self.refusal:
             _log.info("audit device takes records again", device=self.path, behind_seconds=round(self.lag_seconds))
             self.refusal, self._retry_seconds = "", RETRY_SECONDS
@@ -133,10 +137,10 @@ class Feeder:
         await asyncio.sleep(self._retry_seconds)
         self._retry_seconds = min(self._retry_seconds * 2, RETRY_SECONDS_MAX)
 
-    # --- on the thread
+    # --- on the delivery thread
 
     def _feed(self, sink: Sink) -> Position:
-        """Deliver the next part of the spool, and return its end."""
+        """Deliver the next chunk of the spool, and return the position after it."""
         lines, position = self._spool.read(self._device, self.position)
         if lines:
             sink.write(lines)
@@ -151,5 +155,5 @@ class Feeder:
 
 
 def pause_seconds(delivered: int) -> float:
-    """How long to wait after a delivery of so many records."""
+    """Return the delay after a delivery of `delivered` records."""
     return min(max(delivered * _PAUSE_SECONDS_EACH, _PAUSE_SECONDS_MIN), PAUSE_SECONDS)

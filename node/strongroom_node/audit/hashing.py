@@ -1,7 +1,7 @@
-"""Hashing of secrets for audit records: they show `hmac-sha256:` and the HMAC of the text under the device's salt.
+"""Hashing of secrets in audit records: a string becomes `hmac-sha256:` and its HMAC, keyed with the device's salt.
 
-HMAC-SHA256 is RFC 2104 over FIPS 180-4. Somebody who knows a value can find it in the log through `sys/audit-hash`; the
-log alone reveals none.
+HMAC-SHA256 is RFC 2104 over FIPS 180-4. An operator who knows a value can find it in the log through `sys/audit-hash`;
+the log alone reveals no values.
 """
 
 import hashlib
@@ -22,38 +22,38 @@ _LISTS: Final = frozenset({list, tuple})
 _RAW: Final = msgspec.Raw
 _decode: Final = msgspec.json.Decoder().decode
 WHOLE: Final = "hmac_of_all"
-"""The key of the one HMAC that replaces an object with very many values."""
+"""The key of the single HMAC that replaces an object with more than `VALUES_MAX` values."""
 
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)")
 _TIME_CHARACTERS_MAX: Final = 35
 
 
 VALUES_MAX: Final = 10_000
-"""The most values of one object that are hashed one by one, which takes 15 ms. Anybody may send far more."""
+"""Maximum number of values per object that are hashed individually, which takes 15 ms. Any client can send far more."""
 
 
 def new_salt() -> bytes:
-    """A fresh salt; a device keeps its own all its life."""
+    """Generate a salt. A device keeps its salt for its lifetime."""
     return random_bytes(SALT_BYTES)
 
 
 class Hasher:
-    """Replaces texts, under one salt of at most 64 bytes."""
+    """A hasher that replaces strings with their HMAC under one salt of at most 64 bytes."""
 
     __slots__ = ("_inner", "_nothing", "_outer")
 
     def __init__(self, salt: bytes) -> None:
-        # The two keyed states of RFC 2104, copied for each text: `hmac.digest` sets them up anew, which takes four
-        # times as long as hashing a token does.
+        # Precompute the two keyed states of RFC 2104 and copy them for each string. `hmac.digest` recomputes them on
+        # every call, which takes four times as long as hashing a token.
         block = salt.ljust(_BLOCK_BYTES, b"\x00")
         self._inner = hashlib.sha256(bytes(byte ^ 0x36 for byte in block))
         self._outer = hashlib.sha256(bytes(byte ^ 0x5C for byte in block))
         outer = self._outer.copy()
         outer.update(self._inner.digest())
-        self._nothing = PREFIX + outer.hexdigest()  # in nearly every answer of KV
+        self._nothing = PREFIX + outer.hexdigest()  # the empty string occurs in nearly every KV response
 
     def text(self, value: str) -> str:
-        """The text that stands for `value`."""
+        """Return the prefixed HMAC of a string."""
         if not value:
             return self._nothing
         inner, outer = self._inner.copy(), self._outer.copy()
@@ -62,14 +62,14 @@ class Hasher:
         return PREFIX + outer.hexdigest()
 
     def data(self, value: Any, shown: frozenset[str]) -> Any:
-        """As `tree`, but one HMAC of all its JSON in place of an object that has very many values."""
-        # JSON that is shorter than that has no more values, so that mostly nobody has to count them.
+        """Hash like `tree`, but replace an object with too many values by one HMAC of its JSON encoding."""
+        # The length of raw JSON is an upper bound on its values, so counting commas is rarely needed.
         if _values(value, len) > VALUES_MAX and _values(value, _commas) > VALUES_MAX:
             return {WHOLE: self.text(msgspec.json.encode(value, enc_hook=str).decode())}
         return self.tree(value, shown)
 
     def tree(self, value: Any, shown: frozenset[str]) -> Any:
-        """The value with every text replaced. Keys, numbers and times stay, and texts under a key of `shown`."""
+        """Replace every string with its HMAC, except keys, timestamps and strings under a key in `shown`."""
         kind = type(value)
         if kind is _RAW:
             value = _decode(value)
@@ -95,9 +95,9 @@ class Hasher:
 
 
 def _values(value: Any, of_raw: Callable[[msgspec.Raw], int]) -> int:
-    """The number of values in an object, counted to little more than `VALUES_MAX`; `of_raw` counts those in JSON."""
+    """Count the values in an object, stopping soon after `VALUES_MAX`. `of_raw` counts the values in raw JSON."""
     waiting, found = [value], 0
-    for one in waiting:  # which grows meanwhile
+    for one in waiting:  # the list grows during iteration
         kind = type(one)
         if kind is str or kind in _PLAIN:
             continue
@@ -117,5 +117,5 @@ def _commas(raw: msgspec.Raw) -> int:
 
 
 def is_time(value: str) -> bool:
-    """Whether a text is a point in time (RFC 3339), which Vault's records show too."""
+    """Return whether a string is an RFC 3339 timestamp. Vault does not hash those either."""
     return len(value) <= _TIME_CHARACTERS_MAX and _TIME.fullmatch(value) is not None

@@ -1,4 +1,4 @@
-"""Reads and checks the options of audit devices, which all arrive as texts."""
+"""Parsing and validation of audit device options, which are all strings."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -13,7 +13,7 @@ PREFIX_CHARACTERS_MAX: Final = 128
 
 
 def flag(options: Mapping[str, str], name: str, *, default: bool = False) -> bool:
-    """A yes or no. Raises BadRequest."""
+    """Parse a boolean option. Raises BadRequest."""
     text = options.get(name)
     if text is None:
         return default
@@ -23,7 +23,7 @@ def flag(options: Mapping[str, str], name: str, *, default: bool = False) -> boo
 
 
 def seconds(options: Mapping[str, str], name: str, default: float, longest: float) -> float:
-    """A duration in seconds, above 0. Raises BadRequest."""
+    """Parse a positive duration option into seconds. Raises BadRequest."""
     text = options.get(name)
     if text is None:
         return default
@@ -37,7 +37,7 @@ def seconds(options: Mapping[str, str], name: str, default: float, longest: floa
 
 
 def style_of(options: Mapping[str, str]) -> Style:
-    """The format options of a device. Raises BadRequest."""
+    """Parse the format options of a device. Raises BadRequest."""
     if (form := options.get("format", "json")) not in {"", "json"}:
         raise BadRequest(f'unknown format type "{form[:40]}"')
     return Style(
@@ -48,7 +48,7 @@ def style_of(options: Mapping[str, str]) -> Style:
 
 
 def prefix_of(options: Mapping[str, str]) -> bytes:
-    """The prefix of each line. Raises BadRequest."""
+    """Parse the `prefix` option, which is prepended to each line. Raises BadRequest."""
     text = options.get("prefix", "")
     if len(text) > PREFIX_CHARACTERS_MAX or not text.isprintable():
         raise BadRequest(f'option "prefix" must be printable, and have at most {PREFIX_CHARACTERS_MAX} characters')

@@ -1,10 +1,10 @@
-"""The interface of an audit device: it takes lines in order, and may be unavailable for a while."""
+"""The interface of an audit device, which accepts lines in order and may be temporarily unavailable."""
 
 from typing import Protocol
 
 
 class SinkFailed(Exception):
-    """The device did not take all lines, and will get them again. The message is logged, so it holds no record."""
+    """The device did not accept all lines, and they will be retried. The message is logged and must hold no record."""
 
 
 class Sink(Protocol):
@@ -15,9 +15,9 @@ class Sink(Protocol):
         ...
 
     def write(self, lines: list[bytes]) -> None:
-        """Write all lines, given without line ends. Opens the device if necessary. Raises SinkFailed."""
+        """Write all lines, which have no trailing newlines. Opens the device if necessary. Raises SinkFailed."""
         ...
 
     def close(self) -> None:
-        """Close the device, so that the next `write` opens it by its name again. Idempotent."""
+        """Close the device, so that the next `write` reopens it by name. Idempotent."""
         ...

@@ -1,8 +1,8 @@
-"""The spool: files with the audit records of this node, from before the request acts until every device has them.
+"""The spool: files that hold this node's audit records from before a request takes effect until they are delivered.
 
-A segment `%016d.log` begins with a line of JSON, the newest link of every chain. Then comes one record a line: the
-device's id, a space, and the line for the device. A crash may leave half a record at the end, which was
-never acknowledged; it is cut off at the next start.
+A segment `%016d.log` starts with a JSON line that holds the latest link of every chain. Each further line is one
+record: the device ID, a space, and the line to deliver. A crash may leave a partial, unacknowledged record at the end,
+which is truncated at the next start.
 """
 
 import os
@@ -23,10 +23,10 @@ SEGMENT_BYTES: Final = 16 << 20
 """Small, so that delivered records are deleted soon; large enough that new files are rare."""
 
 SPOOL_BYTES_MAX: Final = 4 << 30
-"""The most that devices may leave undelivered: some million requests."""
+"""Maximum size of the undelivered backlog: a few million requests."""
 
 FREE_BYTES_MIN: Final = 256 << 20
-"""Free space that undelivered records must leave to the cluster's log, which has to record that a device is removed."""
+"""Disk space that the backlog must leave free, so that the cluster's log can still record a device's removal."""
 
 _PILED_BYTES: Final = 4 * SEGMENT_BYTES
 _READ_BYTES: Final = 1 << 20
@@ -35,30 +35,30 @@ _FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 class Position(NamedTuple):
-    """Where a line begins: the segment's number, and the offset in it."""
+    """The start of a line: a segment number and a byte offset."""
 
     segment: int = 0
     offset: int = 0
 
 
 class Chain(NamedTuple):
-    """The chain of one device on this node: its id and newest link."""
+    """The hash chain of one device on this node: its ID and latest link."""
 
     id: str
     link: Link = Link()
 
 
 class Chained(NamedTuple):
-    """Records in the form of the spool, and the newest links of the chains with them."""
+    """Records encoded for the spool, and the resulting heads of their chains."""
 
     data: bytes
     heads: dict[str, Chain]
 
 
 class Spool:
-    """The spool in a folder. `write` is for one thread at a time; all else may be called beside it.
+    """A spool directory. Only one thread at a time may call `write`; other methods may run concurrently with it.
 
-    A write is durable when it returns. A `volatile` spool does not sync, because it ends with the process.
+    A write is durable when it returns. A `volatile` spool does not sync, because it does not outlive the process.
     """
 
     def __init__(
@@ -69,15 +69,15 @@ class Spool:
         segment_bytes: int = SEGMENT_BYTES,
         bytes_max: int = SPOOL_BYTES_MAX,
     ) -> None:
-        """Nothing is read or made yet."""
+        """Set up the spool without accessing the disk."""
         self.folder = folder
         self.heads: dict[str, Chain] = {}
-        """The chains by device, as far as they are durable. Replaced as a whole, never changed."""
+        """The durable chain heads by device. The dictionary is replaced, never mutated."""
         self.end = Position()
         """The end of the last durable line."""
         self.is_full = False
-        """Whether too much is undelivered to store more. `look` updates it."""
-        # One call to write and sync: a thread that makes two waits for the interpreter between them.
+        """Whether the backlog is too large to accept more records. `look` updates it."""
+        # O_DSYNC writes and syncs in one system call. With two calls, the thread would wait for the GIL in between.
         self._flags = _FLAGS | (0 if volatile else os.O_DSYNC)
         self._segment_bytes, self._bytes_max = segment_bytes, bytes_max
         self._sizes: dict[int, int] = {}
@@ -86,19 +86,19 @@ class Spool:
         self._is_torn = False
         self._forgotten: set[str] = set()
 
-    # --- life
+    # --- lifecycle
 
     def open(self) -> None:
-        """Continue the files of an earlier process, or make the folder. Raises OSError."""
+        """Recover the segments of a previous process, or create the directory. Raises OSError."""
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         numbers = sorted(int(path.stem) for path in self.folder.glob(f"*{_SUFFIX}") if path.stem.isdigit())
         self._sizes = {number: self._path(number).stat().st_size for number in numbers}
         while numbers and not self._recover(numbers[-1]):
-            self._path(numbers[-1]).unlink()  # it was just being made
+            self._path(numbers[-1]).unlink()  # a crash interrupted its creation
             del self._sizes[numbers.pop()]
 
     def _recover(self, number: int) -> bool:
-        """Read the chains from the newest segment, and cut off a torn end. False if even its first line is torn."""
+        """Recover the chain heads from a segment and truncate a torn write. Return False if the header is torn."""
         path = self._path(number)
         raw = path.read_bytes()
         good = at = raw.find(b"\n") + 1
@@ -107,7 +107,7 @@ class Spool:
         try:
             heads = msgspec.json.decode(raw[:good], type=dict[str, Chain])
         except msgspec.DecodeError:
-            heads = {}  # damaged, and no reason to lose what follows
+            heads = {}  # a corrupt header must not lose the records after it
         while end := raw.find(b"\n", at) + 1:
             device, _, line = raw[at : end - 1].partition(b" ")
             record = chain.place(line)
@@ -123,7 +123,7 @@ class Spool:
         return True
 
     def close(self) -> None:
-        """Release the file. Idempotent."""
+        """Close the current segment. Idempotent."""
         if self._file >= 0:
             os.close(self._file)
             self._file = -1
@@ -132,7 +132,7 @@ class Spool:
 
     @property
     def size(self) -> int:
-        """Bytes on the disk."""
+        """Return the size on disk in bytes."""
         with self._sizes_lock:
             return sum(self._sizes.values())
 
@@ -142,11 +142,11 @@ class Spool:
         self.is_full = size > self._bytes_max or (size > _PILED_BYTES and free_bytes(self.folder) < FREE_BYTES_MIN)
 
     def append(self, records: Iterable[tuple[str, bytes]]) -> None:
-        """Chain records, each a device and a JSON object, and make them durable: all, or none. Raises OSError."""
+        """Chain records (a device ID and a JSON object each) and write them atomically and durably. Raises OSError."""
         self.write(self.chained(records))
 
     def chained(self, records: Iterable[tuple[str, bytes]]) -> Chained:
-        """Prepare the next records for `write`. Another write in between would make them invalid."""
+        """Chain and encode records for `write`. Any intervening write invalidates the result."""
         bodies: dict[str, list[bytes]] = {}
         for device, body in records:
             bodies.setdefault(device, []).append(body)
@@ -161,7 +161,7 @@ class Spool:
         return Chained(b"".join(data), heads)
 
     def write(self, chained: Chained) -> None:
-        """Make records durable: all, or none. Raises OSError."""
+        """Write records atomically and durably. Raises OSError."""
         self.look()
         if self._file < 0 or self.end.offset >= self._segment_bytes:
             self._begin()
@@ -169,7 +169,6 @@ class Spool:
         self.heads = {**self.heads, **chained.heads}
 
     def _begin(self) -> None:
-        """Begin a segment."""
         for device in self._forgotten & self.heads.keys():
             self.heads = {known: head for known, head in self.heads.items() if known != device}
         number, header = self.end.segment + 1, msgspec.json.encode(self.heads) + b"\n"
@@ -195,7 +194,7 @@ class Spool:
         try:
             _write_all(self._file, data)
         except OSError:
-            os.ftruncate(self._file, offset)  # if even that fails, the next write begins with it
+            os.ftruncate(self._file, offset)  # if this fails too, the next write retries it
             self._is_torn = False
             raise
         self._is_torn = False
@@ -207,13 +206,13 @@ class Spool:
         self.end = end
 
     def forget(self, device: str) -> None:
-        """A device is gone for good, and so is its chain."""
+        """Drop the chain of a disabled device when the next segment starts."""
         self._forgotten.add(device)
 
-    # --- feeding
+    # --- delivery
 
     def read(self, device: str, position: Position) -> tuple[list[bytes], Position]:
-        """A device's next lines from a position on, about a megabyte of them, and where to go on. Raises OSError."""
+        """Read about 1 MiB from `position`. Return the device's lines in it and the next position. Raises OSError."""
         end = self.end
         with self._sizes_lock:
             position = max(position, Position(min(self._sizes, default=0)))
@@ -228,7 +227,7 @@ class Spool:
         return [], end
 
     def _stretch(self, segment: int, offset: int, end: int | None) -> bytes:
-        """Whole lines of a segment; none at its end, or if it is gone."""
+        """Read complete lines from a segment. Return nothing at its end, or if it was deleted."""
         try:
             with self._path(segment).open("rb") as file:
                 size = os.fstat(file.fileno()).st_size if end is None else end
@@ -239,7 +238,7 @@ class Spool:
             return b""
 
     def release(self, position: Position) -> None:
-        """All before a position was delivered to everybody: whole segments of it go, but never the newest.
+        """Delete the segments before `position`, which every device has received. The latest segment is always kept.
 
         Raises OSError.
         """

@@ -1,4 +1,4 @@
-"""The table of enabled audit devices: one record in the store, so that every node has the same."""
+"""The table of enabled audit devices, stored as one replicated record."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -9,13 +9,13 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.barrier.barrier import Barrier
 
 DEVICES_MAX: Final = 16
-"""Every request costs an entry for each device."""
+"""Limited because every request costs entries for each device."""
 
 _RECORD: Final = "devices"
 
 
 class Device(msgspec.Struct, frozen=True, kw_only=True):
-    """An enabled device. `path` ends with a slash; `uuid` and `salt` are its own for life."""
+    """An enabled audit device. `path` ends with a slash; `uuid` and `salt` are unique and never change."""
 
     uuid: str
     path: str
@@ -26,7 +26,7 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
     salt: bytes = b""
 
     def __repr__(self) -> str:
-        """Without salt and options, which may hold a receiver's password."""
+        """Omit the salt and the options, which may contain a receiver's password."""
         return f"<Device {self.type} at {self.path}>"
 
 
@@ -38,11 +38,11 @@ class DeviceTable:
         self._view = barrier.view("core/audit/")
 
     def all(self) -> Mapping[str, Device]:
-        """Every device. The same object as long as nothing is enabled or disabled. Raises BarrierSealed."""
+        """Return all devices, as the same object until one is enabled or disabled. Raises BarrierSealed."""
         return self._view.get_checked(_RECORD, _decode) or _NONE
 
     async def add(self, device: Device) -> None:
-        """Enable a device. Raises BadRequest if its path is taken, or there are too many."""
+        """Enable a device. Raises BadRequest if its path is in use or there are too many devices."""
         with self._view.transaction() as tx:
             before = tx.get_checked(_RECORD, _decode) or _NONE
             require_free(device.path, before)
@@ -60,7 +60,7 @@ class DeviceTable:
 
 
 def require_free(path: str, devices: Mapping[str, Device]) -> None:
-    """Raise BadRequest if a device stands at, above or below a path, or if there is no room for one more."""
+    """Raise BadRequest if a device is enabled at, above or below a path, or if the device limit is reached."""
     if any(taken.startswith(path) or path.startswith(taken) for taken in devices):
         raise BadRequest("path already in use")
     if len(devices) >= DEVICES_MAX:

@@ -1,4 +1,4 @@
-"""Writes records to the spool in groups: those of one pass of the event loop share one write and one sync."""
+"""Group commit for the spool: the records of one event loop iteration share one write and one sync."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -17,26 +17,26 @@ from strongroom_storage.ticket import Ticket
 _log = structlog.get_logger("audit")
 
 FAILING_SECONDS: Final = 5.0
-"""How long after a failure the node reports that it cannot store records, unless a write succeeds before."""
+"""How long the node reports audit as failing after a failed write, unless a later write succeeds."""
 
 
 class RecordLost(Exception):
-    """A record was not stored, so the request must not be carried out, or its answer must not be sent."""
+    """A record was not stored, so the request must not be executed, or its response must not be sent."""
 
 
 class RecordKeeper(Protocol):
-    """Stores the records that a broker makes: `SpoolWriter` here, a channel to the core process in a worker."""
+    """Storage for a broker's records: a `SpoolWriter`, or in a worker a channel to the core process."""
 
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> Ticket:
-        """Store records, each a device's id and a JSON object. The ticket is settled when they are durable.
+        """Store records, each a device ID and a JSON object. The ticket resolves when they are durable.
 
-        It fails with RecordLost if they cannot be stored. Urgent ones are stored even if the spool is full.
+        The ticket fails with RecordLost if they cannot be stored. Urgent records are stored even if the spool is full.
         """
         ...
 
 
 class SpoolWriter:
-    """The keeper of this process. On one event loop; `on_written` is called after each group."""
+    """The RecordKeeper for the local spool. It runs on one event loop and calls `on_written` after each batch."""
 
     def __init__(self, spool: Spool, on_written: Callable[[], None]) -> None:
         self.write_seconds = Ring()
@@ -51,7 +51,7 @@ class SpoolWriter:
 
     @property
     def is_failing(self) -> bool:
-        """Whether records are being refused, as far as this node knows."""
+        """Return whether a write failed recently or the spool is full."""
         return monotonic() - self._failed_at < FAILING_SECONDS or self._spool.is_full
 
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> Ticket:
@@ -67,7 +67,7 @@ class SpoolWriter:
         return ticket
 
     async def close(self) -> None:
-        """Write what waits, and release the files."""
+        """Flush pending records and close the spool."""
         while self._writing is not None:
             await asyncio.wait([self._writing])
             await asyncio.sleep(0)
@@ -81,7 +81,7 @@ class SpoolWriter:
         ticket, self._ticket = self._ticket, None
         if ticket is None:
             return
-        # Hashing runs here and not on the thread: both need the interpreter, so a thread would save nothing.
+        # Hash here rather than on the thread: both need the GIL, so the thread would gain nothing.
         chained = self._spool.chained(records)
         if not self._pace.is_slow:
             try:
@@ -118,7 +118,7 @@ class SpoolWriter:
         self._on_written()
 
     def _lost(self, reason: str) -> RecordLost:
-        """Note a failure, and log it at most every few seconds."""
+        """Record a failure, log it at most once per `FAILING_SECONDS`, and return the error."""
         now = self._failed_at = monotonic()
         if now - self._named_at >= FAILING_SECONDS:
             self._named_at = now

@@ -1,1 +1,1 @@
-"""The kinds of audit device, one file each, listed in `registry`."""
+"""The audit device types, one per module, listed in `registry`."""

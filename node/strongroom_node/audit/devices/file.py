@@ -1,7 +1,7 @@
-"""The device `file`: appends each record as a line to a file below an allowed folder, or to standard output.
+"""The `file` audit device: appends each record as a line to a file in an allowed directory, or to standard output.
 
-Permission to enable audit devices must not become permission to write elsewhere on the machine. So links are not
-followed, and only audit logs that nobody can execute are written to.
+Permission to enable audit devices must not allow arbitrary writes on the host. The device therefore does not follow
+symlinks, and writes only to non-executable audit logs.
 """
 
 import fcntl
@@ -28,7 +28,7 @@ LOCK_SECONDS_MAX: Final = 2.0
 _STDOUT: Final = 1
 _PATH_CHARACTERS_MAX: Final = 1024
 _TAIL_BYTES: Final = 1 << 20
-"""The end of a file that is searched for records written before a crash: as much as one delivery of the spool."""
+"""Size of the file tail that is searched for records written before a crash. It equals one delivery from the spool."""
 
 _BLOCK_BYTES: Final = 1 << 16
 _EXECUTABLE: Final = 0o111
@@ -36,12 +36,12 @@ _EXECUTABLE: Final = 0o111
 
 @dataclass(frozen=True, slots=True)
 class Folders:
-    """The folders below which audit files may be. They are absolute and trusted."""
+    """The trusted, absolute directories below which audit files are allowed."""
 
     allowed: tuple[Path, ...] = ()
 
     def place(self, text: str) -> tuple[Path, tuple[str, ...]]:
-        """The allowed folder of a path, and the parts below it, a file's name last. Raises BadRequest."""
+        """Split a path into its allowed directory and the remaining components, file name last. Raises BadRequest."""
         given = PurePosixPath(text)
         if len(text) > _PATH_CHARACTERS_MAX or not text.isprintable() or not given.is_absolute() or ".." in given.parts:
             raise BadRequest("file_path must be an absolute path without .. in it")
@@ -56,7 +56,7 @@ class Folders:
 
 
 def make(options: Mapping[str, str], folders: Folders) -> Sink:
-    """The sink of a device. Raises BadRequest."""
+    """Create the sink from the device's options. Raises BadRequest."""
     path = options.get("file_path") or options.get("path", "")
     prefix, mode = prefix_of(options), _mode(options)
     match path:
@@ -64,14 +64,14 @@ def make(options: Mapping[str, str], folders: Folders) -> Sink:
             raise BadRequest("file_path is required")
         case "discard" | "/dev/null":
             return DiscardSink()
-        case "stdout" | "/dev/stdout":  # no file is opened, so the rule about folders is kept
+        case "stdout" | "/dev/stdout":  # opens no file, so the directory restriction still holds
             return StdoutSink(prefix)
         case _:
             return FileSink(*folders.place(path), mode, prefix)
 
 
 def _mode(options: Mapping[str, str]) -> int | None:
-    """The mode that the file gets; None to keep what it has. Raises BadRequest."""
+    """Parse the `mode` option. Return None to keep the file's current mode. Raises BadRequest."""
     text = options.get("mode", "")
     if not text:
         return MODE
@@ -85,13 +85,13 @@ def _mode(options: Mapping[str, str]) -> int | None:
 
 
 class FileSink:
-    """A file, open while it is written to. Several nodes of one machine may share it."""
+    """A sink that appends to a file. Several nodes on one host may share the file."""
 
     def __init__(self, folder: Path, parts: tuple[str, ...], mode: int | None, prefix: bytes) -> None:
         self._folder, self._parts, self._mode, self._prefix = folder, parts, mode, prefix
         self._file = -1
         self._newest: dict[str, int] = {}
-        """Number of the newest record of each chain in the file."""
+        """The number of the latest record in the file, by chain."""
 
     def open(self) -> None:
         """See Sink."""
@@ -99,7 +99,7 @@ class FileSink:
             return
         folder = open_below(self._folder, self._parts[:-1])
         try:
-            # Neither a link nor a pipe: the one could lead anywhere, the other would wait for a reader.
+            # Reject symlinks, which could point anywhere, and do not block on a FIFO that has no reader.
             flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
             file = os.open(self._parts[-1], flags, self._mode or MODE, dir_fd=folder)
         finally:
@@ -115,7 +115,7 @@ class FileSink:
         self._file = file
 
     def write(self, lines: list[bytes]) -> None:
-        """See Sink. Lines that an earlier life wrote already are left out."""
+        """See Sink. Lines that a previous process already wrote are skipped."""
         if self._file >= 0 and self._has_moved():
             self.close()
         self.open()
@@ -136,7 +136,7 @@ class FileSink:
             os.close(file)
 
     def _has_moved(self) -> bool:
-        """Whether the file was renamed or deleted: nobody would look for records there."""
+        """Return whether the file was renamed or deleted, so that further records would go unnoticed."""
         try:
             named = self._folder.joinpath(*self._parts).lstat()
         except FileNotFoundError:
@@ -144,7 +144,7 @@ class FileSink:
         return not os.path.samestat(named, os.fstat(self._file))
 
     def _require_audit_log(self, file: int) -> None:
-        """Raise SinkFailed unless this is an empty file or begins as an audit log does, and is ours alone."""
+        """Raise SinkFailed unless the file is safely owned and is either empty or starts like an audit log."""
         found = os.fstat(file)
         is_ours = found.st_uid in {os.geteuid(), 0} and found.st_nlink == 1
         if not stat.S_ISREG(found.st_mode) or found.st_mode & _EXECUTABLE or not is_ours:
@@ -160,7 +160,7 @@ class FileSink:
         return {record.chain: record.link.number for record in places if record is not None}
 
     def _fresh(self, lines: list[bytes]) -> list[bytes]:
-        """Lines behind the newest in the file. They are in order, so mostly the first one tells of all."""
+        """Return the lines that the file does not have yet. They are ordered, so the first line usually decides."""
         for number, line in enumerate(lines):
             record = chain.place(line)
             if record is None or record.link.number > self._newest.get(record.chain, 0):
@@ -173,26 +173,26 @@ class FileSink:
         try:
             while data:
                 data = data[os.write(self._file, data) :]
-            os.fdatasync(self._file)  # the spool forgets what was delivered
+            os.fdatasync(self._file)  # the spool deletes delivered records
         except OSError:
             os.ftruncate(self._file, size)
             raise
 
 
 class StdoutSink:
-    """Standard output, as the process has it."""
+    """A sink that writes to the process's standard output."""
 
     def __init__(self, prefix: bytes) -> None:
         self._prefix = prefix
         self._taken = 0
-        """How many of the lines of the last `write`, which failed, are written; `_rest` is left of the next one."""
+        """Lines completed by the last, failed `write`. `_rest` is the unwritten part of the next line."""
         self._rest = b""
 
     def open(self) -> None:
-        """It is there."""
+        """Do nothing: standard output is always open."""
 
     def write(self, lines: list[bytes]) -> None:
-        """See Sink. After a failure the same lines come again, perhaps with more behind them."""
+        """See Sink. A retry passes the same lines again, possibly followed by more."""
         poll = select.poll()
         poll.register(_STDOUT, select.POLLOUT)
         for line in lines[self._taken :]:
@@ -200,30 +200,30 @@ class StdoutSink:
             while self._rest:
                 if not poll.poll(STDOUT_SECONDS_MAX * 1000):
                     raise SinkFailed("nobody reads standard output")
-                # A pipe that takes anything takes so much at once, so that no other writer gets in between.
+                # A writable pipe accepts PIPE_BUF bytes atomically, so other writers cannot interleave within a chunk.
                 self._rest = self._rest[os.write(_STDOUT, self._rest[: select.PIPE_BUF]) :]
             self._taken += 1
         self._taken = 0
 
     def close(self) -> None:
-        """It stays."""
+        """Leave standard output open."""
 
 
 class DiscardSink:
-    """Takes everything and keeps nothing: to measure, and to test."""
+    """A sink that discards all records, for benchmarks and tests."""
 
     def open(self) -> None:
-        """It is there."""
+        """Do nothing."""
 
     def write(self, lines: list[bytes]) -> None:
-        """Forget them."""
+        """Discard the lines."""
 
     def close(self) -> None:
-        """There is nothing to release."""
+        """Do nothing."""
 
 
 def _lock(file: int) -> None:
-    """Keep other nodes from writing meanwhile. Raises SinkFailed if somebody does not let go."""
+    """Lock the file against writes by other nodes. Raises SinkFailed on timeout."""
     deadline = time.monotonic() + LOCK_SECONDS_MAX
     while True:
         try:
@@ -235,7 +235,7 @@ def _lock(file: int) -> None:
 
 
 def _whole_size(file: int) -> int:
-    """The size of a file without a half-written last line, which a crash may have left and which is taken off."""
+    """Truncate a partial last line that a crash may have left, and return the resulting file size."""
     size = end = os.fstat(file).st_size
     while end:
         start = max(end - _BLOCK_BYTES, 0)

@@ -1,4 +1,4 @@
-"""The device `http`: records in the body of a POST, a line each."""
+"""The `http` audit device: sends records in POST requests, one per line."""
 
 import asyncio
 from collections.abc import Mapping
@@ -15,14 +15,14 @@ from strongroom_node.sdk.web import WebFailed, ask, trusting
 
 ANSWER_SECONDS: Final = 5.0
 BODY_BYTES_MAX: Final = 256 << 10
-"""The longest body that collectors accept by default; a single record may be longer."""
+"""The largest body that collectors accept by default. A single record may exceed it."""
 
 _TYPE: Final = "application/x-ndjson"
 _EMPTY: Final = frozenset({400, 411, 422})
 
 
 def make(options: Mapping[str, str], _folders: Folders) -> Sink:
-    """The sink of a device. Raises BadRequest."""
+    """Create the sink from the device's options. Raises BadRequest."""
     uri = options.get("uri", "")
     try:
         parts = urlsplit(uri)
@@ -39,7 +39,7 @@ def make(options: Mapping[str, str], _folders: Folders) -> Sink:
 
 
 def _headers(text: str) -> dict[str, str]:
-    """Headers as Vault's relatives take them: a JSON object, each name with its values. Raises BadRequest."""
+    """Parse the `headers` option, a JSON object that maps each name to its values. Raises BadRequest."""
     try:
         given = msgspec.json.decode(text or "{}", type=dict[str, list[str] | str])
     except msgspec.DecodeError:
@@ -51,7 +51,7 @@ def _headers(text: str) -> dict[str, str]:
 
 
 class HTTPSink:
-    """Sends records to a log collector. It is used on a thread; its requests run on the event loop."""
+    """A sink for a log collector. It is called on a thread, and its requests run on the event loop."""
 
     def __init__(self, uri: str, headers: dict[str, str], ca_cert: str, prefix: bytes) -> None:
         self._uri, self._prefix = uri, prefix
@@ -59,16 +59,16 @@ class HTTPSink:
         self._tls = trusting(ca_cert) if uri.startswith("https:") else None
         self._loop = asyncio.get_running_loop()
         self._taken = 0
-        """How many lines of the last, failed `write` the collector has."""
+        """Lines that the collector accepted during the last, failed `write`."""
 
     def open(self) -> None:
-        """See Sink. An empty body is sent; that the collector finds it empty is an answer, too."""
+        """See Sink. Probes with an empty body; a response that rejects the body as empty counts as success."""
         status = self._post(b"")
         if status // 100 != 2 and status not in _EMPTY:
             raise SinkFailed(f"the collector answers with status {status}")
 
     def write(self, lines: list[bytes]) -> None:
-        """See Sink. After a failure the same lines come again, perhaps with more behind them."""
+        """See Sink. A retry passes the same lines again, possibly followed by more."""
         while self._taken < len(lines):
             body, count = b"", 0
             for line in lines[self._taken :]:
@@ -83,7 +83,7 @@ class HTTPSink:
         self._taken = 0
 
     def close(self) -> None:
-        """Nothing is kept open."""
+        """Reset the retry state. There is no connection to close."""
         self._taken = 0
 
     def _post(self, body: bytes) -> int:

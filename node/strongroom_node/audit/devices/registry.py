@@ -1,4 +1,4 @@
-"""The kinds of audit device: the only list."""
+"""The registry of audit device types."""
 
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -19,7 +19,7 @@ BUILTIN: Final[dict[str, Make]] = {
 
 
 def make_sink(kind: str, options: Mapping[str, str], folders: Folders) -> Sink:
-    """The sink of a device. Raises BadRequest for options that cannot be right, and for kinds that do not exist."""
+    """Create the sink for a device. Raises BadRequest for invalid options or an unknown type."""
     if kind not in BUILTIN:
         raise BadRequest(f'unknown backend type: "{kind[:64]}"')
     return BUILTIN[kind](options, folders)

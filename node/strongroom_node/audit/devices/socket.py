@@ -1,4 +1,4 @@
-"""The device `socket`: sends each record as a line over TCP or a Unix socket, or as a datagram over UDP."""
+"""The `socket` audit device: sends each record as a line over TCP or a Unix socket, or as a UDP datagram."""
 
 import fcntl
 import select
@@ -22,7 +22,7 @@ WRITE_SECONDS: Final = 2.0
 
 WRITE_SECONDS_MAX: Final = 30.0
 DATAGRAM_BYTES_MAX: Final = 65_000
-"""The longest datagram that UDP and most local sockets carry; a longer record is cut."""
+"""The largest datagram that UDP and most local sockets support. Longer records are truncated."""
 
 _POLL_SECONDS: Final = 0.002
 
@@ -30,7 +30,7 @@ Address = tuple[str, int] | str
 
 
 def make(options: Mapping[str, str], _folders: Folders) -> Sink:
-    """The sink of a device. Raises BadRequest."""
+    """Create the sink from the device's options. Raises BadRequest."""
     kind = options.get("socket_type") or "tcp"
     if kind not in {"tcp", "udp", "unix"}:
         raise BadRequest('option "socket_type" must be tcp, udp or unix')
@@ -41,7 +41,7 @@ def make(options: Mapping[str, str], _folders: Folders) -> Sink:
 
 
 def address_of(text: str, *, is_path: bool) -> Address:
-    """Host and port, or the path of a Unix socket. Raises BadRequest."""
+    """Parse an address into host and port, or the path of a Unix socket. Raises BadRequest."""
     if not text or not text.isprintable():
         raise BadRequest("address is required")
     if is_path:
@@ -54,12 +54,12 @@ def address_of(text: str, *, is_path: bool) -> Address:
 
 
 class _SocketSink(ABC):
-    """A connection that is opened on first use. Lines that the receiver has taken are not sent twice."""
+    """A sink that connects on first use. Lines already sent on a connection are not resent on it."""
 
     kind: ClassVar[socket.SocketKind]
 
     def __init__(self, address: Address, timeout: float, framed: Callable[[bytes], bytes]) -> None:
-        """`framed` makes of a line what is sent."""
+        """Set up the sink. `framed` converts a line into the bytes to send."""
         self.framed = framed
         self.timeout = timeout
         self.taken = 0
@@ -72,7 +72,7 @@ class _SocketSink(ABC):
         self._connected()
 
     def write(self, lines: list[bytes]) -> None:
-        """See Sink. After a failure the same lines come again, perhaps with more behind them."""
+        """See Sink. A retry passes the same lines again, possibly followed by more."""
         if self._has_ended():
             self.close()
         try:
@@ -86,7 +86,7 @@ class _SocketSink(ABC):
 
     @abstractmethod
     def send(self, connected: socket.socket, lines: list[bytes]) -> None:
-        """Send what is not taken yet, and count it. Raises TimeoutError to go on later, OSError to begin anew."""
+        """Send the remaining lines and update `taken`. Raises TimeoutError to resume later, OSError to reconnect."""
 
     def close(self) -> None:
         """See Sink."""
@@ -96,7 +96,7 @@ class _SocketSink(ABC):
             self._socket = None
 
     def _has_ended(self) -> bool:
-        """Whether the receiver has hung up: the next lines would be sent to nobody."""
+        """Return whether the receiver has closed the connection, in which case further lines would be lost."""
         if self._socket is None:
             return False
         poll = select.poll()
@@ -104,7 +104,7 @@ class _SocketSink(ABC):
         if not poll.poll(0):
             return False
         try:
-            return not self._socket.recv(1 << 16)  # receivers have nothing to say: data is discarded
+            return not self._socket.recv(1 << 16)  # no data is expected from a receiver, so discard it
         except OSError:
             return True
 
@@ -115,7 +115,7 @@ class _SocketSink(ABC):
 
 
 class StreamSink(_SocketSink):
-    """Lines over TCP or a Unix socket."""
+    """A sink that sends lines over TCP or a Unix socket."""
 
     kind = socket.SOCK_STREAM
 
@@ -124,7 +124,7 @@ class StreamSink(_SocketSink):
         self._rest = b""
 
     def send(self, connected: socket.socket, lines: list[bytes]) -> None:
-        """Also wait until the receiver's machine has it: what only this one has would be lost with the connection."""
+        """Send the lines and wait for the send buffer to drain, because its content is lost with the connection."""
         self._rest += b"".join([self.framed(line) + b"\n" for line in lines[self.taken :]])
         self.taken = len(lines)
         while self._rest:
@@ -142,19 +142,19 @@ class StreamSink(_SocketSink):
 
 
 class DatagramSink(_SocketSink):
-    """Sends each record as a datagram. UDP does not report losses; `audit verify` shows them."""
+    """A sink that sends each record as a datagram. UDP does not report losses; `audit verify` detects them."""
 
     kind = socket.SOCK_DGRAM
 
     def send(self, connected: socket.socket, lines: list[bytes]) -> None:
-        """One by one."""
+        """Send one datagram per line."""
         for line in lines[self.taken :]:
             connected.send(self.framed(line)[:DATAGRAM_BYTES_MAX])
             self.taken += 1
 
 
 def _connect(address: Address, kind: socket.SocketKind, timeout: float) -> socket.socket:
-    """A connected socket whose calls take so many seconds at most. Raises OSError."""
+    """Return a connected socket with a timeout of `timeout` seconds. Raises OSError."""
     if isinstance(address, str):
         return _connect_to(socket.AF_UNIX, address, kind, timeout)
     try:
@@ -179,5 +179,5 @@ def _connect_to(family: int, where: Any, kind: socket.SocketKind, timeout: float
 
 
 def shown(address: Address) -> str:
-    """An address for people."""
+    """Format an address for messages."""
     return address if isinstance(address, str) else f"{address[0]}:{address[1]}"

@@ -1,4 +1,4 @@
-"""The device `syslog`: sends each record as a message to the local daemon (RFC 3164)."""
+"""The `syslog` audit device: sends each record as a message to the local daemon (RFC 3164)."""
 
 import errno
 import os
@@ -29,7 +29,7 @@ _INFO: Final = 6
 
 
 def make(options: Mapping[str, str], _folders: Folders) -> Sink:
-    """The sink of a device. Raises BadRequest."""
+    """Create the sink from the device's options. Raises BadRequest."""
     facility, tag = (options.get("facility") or "AUTH").upper(), options.get("tag") or "vault"
     if facility not in FACILITIES:
         raise BadRequest(f'invalid syslog facility: "{facility[:40]}"')
@@ -39,13 +39,13 @@ def make(options: Mapping[str, str], _folders: Folders) -> Sink:
 
 
 def _framed(priority: int, tag: str, prefix: bytes, line: bytes) -> bytes:
-    """A line behind priority, local time, tag and process."""
+    """Prefix a line with the syslog header: priority, local time, tag and process ID."""
     moment = time.strftime("%b %e %H:%M:%S")
     return f"<{priority}>{moment} {tag}[{os.getpid()}]: ".encode() + prefix + line
 
 
 class SyslogSink:
-    """The local daemon, at `DAEMON`: most read datagrams there, some a stream."""
+    """A sink for the local syslog daemon at `DAEMON`, which is usually a datagram socket but may be a stream."""
 
     def __init__(self, framed: Callable[[bytes], bytes]) -> None:
         self._framed = framed
@@ -60,7 +60,7 @@ class SyslogSink:
         try:
             self._opened().write(lines)
         except SinkFailed as error:
-            if _is_other_kind(error.__cause__):  # another daemon, with another kind of socket, runs now
+            if _is_other_kind(error.__cause__):  # the daemon was replaced by one with another socket type
                 self.close()
             raise
 
