@@ -1,1 +1,1 @@
-"""The `sys/` paths, one file per group."""
+"""The `sys/` API, one module per group of paths."""

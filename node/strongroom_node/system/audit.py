@@ -1,4 +1,4 @@
-"""`sys/audit` and `sys/audit-hash`: audit devices. `sys/audit-chains`: what a log is held against."""
+"""`sys/audit` and `sys/audit-hash`: audit devices. `sys/audit-chains`: the anchors for verifying audit logs."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -21,12 +21,12 @@ OPTION_CHARACTERS_MAX = 4096
 
 
 async def devices(engine: "SystemEngine", _request: Request) -> Response:
-    """The enabled devices."""
+    """List the enabled audit devices."""
     return Response(data={path: _shown(device) for path, device in engine.core.auditing.table.all().items()}, flat=True)
 
 
 async def enable(engine: "SystemEngine", request: Request) -> None:
-    """Enable a device, if it can be opened here."""
+    """Enable an audit device, provided that this node can open it."""
     options: dict[str, str] = request.get("options") or {}
     if len(options) > OPTIONS_MAX or any(len(value) > OPTION_CHARACTERS_MAX for value in options.values()):
         raise BadRequest("too many options, or too long ones")
@@ -41,12 +41,12 @@ async def enable(engine: "SystemEngine", request: Request) -> None:
 
 
 async def disable(engine: "SystemEngine", request: Request) -> None:
-    """Disable a device, alive or dead. One that is not there is none to disable."""
+    """Disable an audit device, even a failed one. An unknown path is not an error."""
     await engine.core.auditing.disable(_path(request))
 
 
 async def hash_text(engine: "SystemEngine", request: Request) -> Response:
-    """The HMAC that a device records instead of a text."""
+    """Return the HMAC of the input as the device would record it."""
     path, text = _path(request), request.get("input", "")
     if not text:
         raise BadRequest('the "input" parameter is empty')
@@ -57,13 +57,13 @@ async def hash_text(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def chains(engine: "SystemEngine", _request: Request) -> Response | None:
-    """Every chain of records, with the newest link that the cluster knows."""
+    """List the audit hash chains with their latest anchors."""
     known = engine.core.auditing.anchors.chains()
     return listing(list(known), {chain: _link(anchor) for chain, anchor in known.items()})
 
 
 async def chain(engine: "SystemEngine", request: Request) -> Response | None:
-    """The known links of one chain: one a day, and the newest."""
+    """Return the anchors of one chain: the latest of each day."""
     links = engine.core.auditing.anchors.of(request.get("chain"))
     return Response(data={"links": [_link(anchor) for anchor in links]}) if links else None
 

@@ -15,14 +15,14 @@ if TYPE_CHECKING:
 
 
 async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
-    """Every auth method, by path below `auth/`."""
+    """List the auth methods by their path below `auth/`."""
     mounts = engine.parts.mounts.all()
     data = {path[len("auth/") :]: describe(mount) for path, mount in sorted(mounts.items()) if mount.is_auth}
     return Response(data=data, flat=True)
 
 
 async def read_method(engine: "SystemEngine", request: Request) -> Response:
-    """One auth method."""
+    """Return the mount entry of an auth method."""
     path = request.get("path") + "/"
     mount = engine.parts.mounts.get("auth/" + path)
     if mount is None:
@@ -40,7 +40,7 @@ async def enable(engine: "SystemEngine", request: Request) -> Response | None:
 
 
 async def disable(engine: "SystemEngine", request: Request) -> None:
-    """Revoke the tokens an auth method gave, drop its data and unmount it."""
+    """Revoke the tokens that an auth method issued, delete its data and unmount it."""
     path = request.get("path") + "/"
     if path == "token/":
         raise BadRequest("token credential backend cannot be disabled")

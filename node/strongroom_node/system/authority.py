@@ -1,4 +1,4 @@
-"""`sys/storage/raft/authority`: the authority that signs the certificates of the cluster port, and its replacement."""
+"""`sys/storage/raft/authority`: inspect and rotate the CA that signs the certificates of the cluster port."""
 
 from typing import TYPE_CHECKING
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 async def read(engine: "SystemEngine", _request: Request) -> Response:
-    """Every authority that is trusted, oldest first, and the members that the older ones wait for."""
+    """Return the trusted CAs, oldest first, and the members that do not yet use a certificate from the latest."""
     cluster = cluster_of(engine)
     authorities = cluster.authority.all
     newest = authorities[-1].name
@@ -27,7 +27,7 @@ async def read(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def follow(engine: "SystemEngine", _request: Request) -> None:
-    """Make another authority. Those before it end when every member has a certificate of the new one."""
+    """Rotate the CA. Older CAs are retired once every member has a certificate from the new one."""
     await cluster_of(engine).authority.replace()
 
 

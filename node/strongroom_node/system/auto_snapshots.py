@@ -1,4 +1,4 @@
-"""`sys/storage/raft/snapshot-auto/`: snapshots that the active node saves by itself."""
+"""`sys/storage/raft/snapshot-auto/`: automatic snapshots, which the active node saves on a schedule."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -22,12 +22,12 @@ def _schedules(engine: "SystemEngine") -> AutoSnapshots:
 
 
 async def list_configs(engine: "SystemEngine", _request: Request) -> Response | None:
-    """The names of all schedules."""
+    """List the snapshot schedules."""
     return listing(_schedules(engine).names())
 
 
 async def read_config(engine: "SystemEngine", request: Request) -> Response | None:
-    """One schedule."""
+    """Return a snapshot schedule."""
     schedule = _schedules(engine).schedule(str(request.get("name")))
     if schedule is None:
         return None
@@ -35,7 +35,7 @@ async def read_config(engine: "SystemEngine", request: Request) -> Response | No
 
 
 async def write_config(engine: "SystemEngine", request: Request) -> None:
-    """Make or change a schedule."""
+    """Create or update a snapshot schedule."""
     changes: dict[str, Any] = {name: request.get(name) for name in _GIVEN if request.has(name)}
     if request.has("interval"):
         changes["interval"] = int(request.get("interval"))
@@ -45,12 +45,12 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
 
 
 async def delete_config(engine: "SystemEngine", request: Request) -> None:
-    """Forget a schedule."""
+    """Delete a snapshot schedule."""
     await _schedules(engine).delete(str(request.get("name")))
 
 
 async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
-    """How a schedule has gone, and when it is due again."""
+    """Return a schedule's latest result, its snapshot in progress and its next start time."""
     schedules, name = _schedules(engine), str(request.get("name"))
     schedule = schedules.schedule(name)
     if schedule is None:

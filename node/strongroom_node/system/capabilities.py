@@ -1,4 +1,4 @@
-"""`sys/capabilities*`: what a token may do on a path."""
+"""`sys/capabilities*`: a token's capabilities on a path."""
 
 import asyncio
 from typing import TYPE_CHECKING, Any
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 PATHS_MAX = 1000
-"""Paths of one question. Most take microseconds, and half a millisecond where hundreds of rules have wildcards."""
+"""Maximum paths per request. A lookup takes microseconds, or half a millisecond with hundreds of wildcard rules."""
 
 SLICE = 32
-"""Paths that are looked up between two chances for other requests."""
+"""Paths looked up between yields to the event loop."""
 
 
 async def of_token(engine: "SystemEngine", request: Request) -> Response:
-    """The capabilities of a named token."""
+    """Return the capabilities of the token in the request body."""
     paths = _paths(request)
     token = request.get("token", "")
     if not token:
@@ -35,7 +35,7 @@ async def of_token(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def of_accessor(engine: "SystemEngine", request: Request) -> Response:
-    """The capabilities of the token with this accessor."""
+    """Return the capabilities of the token with the given accessor."""
     paths = _paths(request)
     entry = engine.parts.tokens.lookup_accessor(request.get("accessor", ""))
     if entry is None:
@@ -44,7 +44,7 @@ async def of_accessor(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def of_self(engine: "SystemEngine", request: Request) -> Response:
-    """The capabilities of the asking token."""
+    """Return the capabilities of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
     return await _answer(engine, request.auth, _paths(request))

@@ -1,7 +1,8 @@
-"""`sys/rekey`, `sys/generate-root` and `sys/rotate/root`: for everybody under one path, with a token under another.
+"""`sys/rekey`, `sys/generate-root` and `sys/rotate/root`: each step has an unauthenticated and an authenticated path.
 
-The open ones are Vault's, and are needed: who makes a root token may have none. A token that permits them counts there
-too, since clients send theirs. What was begun with one, nobody ends or replaces without.
+The unauthenticated paths are Vault's, and are necessary because an operator who generates a root token may have no
+token. An authorized token also counts on those paths, since clients send theirs anyway. An attempt that was started
+with a token cannot be canceled or replaced without one.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -16,9 +17,9 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 KEPT_SECRET: Final = frozenset(
-    {"key", "keys", "keys_base64", "otp", "encoded_token", "encoded_root_token", "token"}  # whoever reads the records
+    {"key", "keys", "keys_base64", "otp", "encoded_token", "encoded_root_token", "token"}  # hidden from log readers
 )
-"""Shares, and what a root token could be made out of: no audit record has them, not even as HMACs."""
+"""Fields that hold key shares or could reveal a root token. Audit records omit them, even as HMACs."""
 
 _REKEY: Final[dict[str, Field]] = {
     "secret_shares": Int("Into how many shares the new key is split.", required=True),
@@ -48,7 +49,7 @@ _WITH_TOKEN: Final = {
 
 
 async def _is_entitled(engine: "SystemEngine", request: Request) -> bool:
-    """Whether a token lets the caller do this; on the open paths most have none."""
+    """Return whether a token authorizes the request. Most callers of the unauthenticated paths have none."""
     if request.declaration is not None and not request.declaration.unauthenticated:
         return True
     caller = request.auth
@@ -60,8 +61,8 @@ async def _is_entitled(engine: "SystemEngine", request: Request) -> bool:
 
 def _asks(endpoint: str, method: str) -> Handler:
     async def ask(engine: "SystemEngine", request: Request) -> Response | None:
-        request.wrap_ttl = 0.0  # shares have to reach their holders: what wraps answers by default does not mean them
-        # Other methods have no body but a query, and shares are no part of an address: those are logged on the way.
+        request.wrap_ttl = 0.0  # shares must reach their holders, so ignore default response wrapping
+        # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
         answer = await endpoints.answer(
             engine.core.keeper, method, endpoint, body, is_entitled=await _is_entitled(engine, request)

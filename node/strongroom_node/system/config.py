@@ -23,11 +23,11 @@ CORS_HEADERS = (
     "X-Vault-AWS-IAM-Server-ID",
     "X-Vault-Policy-Override",
 )
-"""Allowed in every CORS request, beside those that the operator adds."""
+"""Headers allowed in every CORS request, in addition to those that the operator configures."""
 
 
 async def read_cors(engine: "SystemEngine", _request: Request) -> Response:
-    """The CORS settings."""
+    """Return the CORS settings."""
     stored = engine.parts.settings.read("cors")
     if not stored.get("enabled"):
         return Response(data={"enabled": False}, flat=True)
@@ -35,7 +35,7 @@ async def read_cors(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def write_cors(engine: "SystemEngine", request: Request) -> None:
-    """Switch CORS on for some origins."""
+    """Enable CORS for the given origins."""
     origins = request.get("allowed_origins") or []
     if not origins:
         raise BadRequest("1 error occurred:\n\t* at least one origin or the wildcard must be provided\n\n")
@@ -53,17 +53,17 @@ async def write_cors(engine: "SystemEngine", request: Request) -> None:
 
 
 async def delete_cors(engine: "SystemEngine", _request: Request) -> None:
-    """Switch CORS off."""
+    """Disable CORS."""
     await engine.parts.settings.write("cors", {})
 
 
 async def list_ui_headers(engine: "SystemEngine", _request: Request) -> Response | None:
-    """Names of the custom UI headers."""
+    """List the custom UI headers."""
     return listing(sorted(engine.parts.settings.read("ui-headers")))
 
 
 async def read_ui_header(engine: "SystemEngine", request: Request) -> Response | None:
-    """One custom UI header."""
+    """Return a custom UI header."""
     stored = engine.parts.settings.read("ui-headers")
     values = next((v for name, v in stored.items() if name.lower() == request.get("header").lower()), None)
     if values is None:
@@ -85,17 +85,17 @@ async def write_ui_header(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def delete_ui_header(engine: "SystemEngine", request: Request) -> None:
-    """Drop a custom UI header."""
+    """Delete a custom UI header."""
     await engine.parts.settings.set("ui-headers", request.get("header"), None)
 
 
 async def list_audited(engine: "SystemEngine", _request: Request) -> Response:
-    """The request headers that audit records show."""
+    """Return the request headers that are included in audit records."""
     return Response(data={"headers": engine.parts.settings.read("audited-headers")}, flat=True)
 
 
 async def read_audited(engine: "SystemEngine", request: Request) -> Response:
-    """One audited request header."""
+    """Return the settings of an audited request header."""
     name = request.get("header")
     found: Any = engine.parts.settings.read("audited-headers").get(name.lower())
     if found is None:
@@ -104,23 +104,23 @@ async def read_audited(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def write_audited(engine: "SystemEngine", request: Request) -> None:
-    """Have a request header audited."""
+    """Enable auditing of a request header."""
     entry = {"hmac": bool(request.get("hmac", False))}
     await engine.parts.settings.set("audited-headers", request.get("header").lower(), entry)
 
 
 async def delete_audited(engine: "SystemEngine", request: Request) -> None:
-    """Have a request header audited no more."""
+    """Disable auditing of a request header."""
     await engine.parts.settings.set("audited-headers", request.get("header"), None)
 
 
 async def sanitized(engine: "SystemEngine", _request: Request) -> Response:
-    """The server's configuration without its secrets."""
+    """Return the server configuration without its secrets."""
     return Response(data=engine.parts.config.sanitized)
 
 
 async def reload(engine: "SystemEngine", request: Request) -> None:
-    """Read a subsystem's files again."""
+    """Reload a subsystem's files."""
     if not await engine.core.host.reload(request.get("subsystem")):
         raise NotFound("unknown subsystem")
 

@@ -1,4 +1,4 @@
-"""`sys/connections`: the systems outside that engines speak to."""
+"""`sys/connections`: the state of the external systems that engines connect to."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 async def connections(engine: "SystemEngine", _request: Request) -> Response:
-    """How each system is, and what waits for it."""
+    """Return the state of each external system, and the numbers of requests and leases that wait for it."""
     found = engine.parts.connections.configured(engine.parts.router)
     return Response(data={"connections": [await _described(engine, each) for each in found]})
 

@@ -1,4 +1,4 @@
-"""Descriptions of the `sys/` paths that are answered before routing, for OpenAPI and `path-help`."""
+"""Declarations of the `sys/` paths that are handled before routing, for OpenAPI and `path-help`."""
 
 from typing import Final
 
@@ -10,7 +10,7 @@ from strongroom_node.sdk.response import Response
 
 
 async def _elsewhere(_engine: object, _request: Request) -> Response | None:
-    """Never called: `http/local.py` answers."""
+    """Raise UnsupportedOperation. This is never called, because `http/local.py` handles these paths."""
     raise UnsupportedOperation
 
 

@@ -1,4 +1,4 @@
-"""The engine behind `sys/`, as the functions of its paths see it."""
+"""The engine mounted at `sys/`, which is passed to the handlers of its paths."""
 
 from typing import TYPE_CHECKING
 
@@ -11,19 +11,22 @@ if TYPE_CHECKING:
 
 
 class SystemEngine(Engine):
-    """`sys/`; the one engine that sees the whole node."""
+    """The system backend, the only engine with access to the entire node."""
 
     def __init__(self, context: MountContext, parts: Parts, core: "Core | None") -> None:
-        """`core` is None in a worker, which has the parts only."""
+        """Set up the engine. `core` is None in a worker process, which has only the parts."""
         super().__init__(context)
         self.parts = parts
         self._core = core
         self.documents: dict[tuple[bool, tuple[str, ...]], tuple[int, bytes]] = {}
-        """OpenAPI by what it shows, each at one generation of the mounts: it takes long to make."""
+        """Cached OpenAPI documents, which are slow to build, by options and visible mounts.
+
+        Each is stored with the generation of the mount table.
+        """
 
     @property
     def core(self) -> "Core":
-        """The life of this node. Raises NotActive in a worker: the core process answers then."""
+        """Return the node's core. Raises NotActive in a worker, so that the core process handles the request."""
         if self._core is None:
             raise NotActive("the core process answers this path")
         return self._core

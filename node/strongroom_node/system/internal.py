@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 DOCUMENTS_MAX = 16
-"""OpenAPI documents kept: some 300 KiB each with a mount of every kind."""
+"""Maximum number of cached OpenAPI documents. Each takes about 300 KiB with a mount of every type."""
 
 COUNT_PAGE = 1000
-"""Entries counted between two chances for other requests."""
+"""Entries counted between yields to the event loop."""
 
 
 async def ui_mounts(engine: "SystemEngine", request: Request) -> Response:
-    """The mounts that the token has any right on, or those shown to everybody."""
+    """List the mounts that are publicly visible or on which the token has any capability."""
     parts = engine.parts
     secret: dict[str, Any] = {}
     auth: dict[str, Any] = {}
@@ -48,7 +48,7 @@ async def ui_mounts(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def ui_mount(engine: "SystemEngine", request: Request) -> Response:
-    """The mount that a path lies in; command lines ask this before they touch a KV path."""
+    """Return the mount that contains a path. CLIs call this as a preflight check before accessing a KV path."""
     parts = engine.parts
     path: str = request.get("path")
     wanted = path if path.endswith("/") else path + "/"
@@ -64,19 +64,19 @@ async def ui_mount(engine: "SystemEngine", request: Request) -> Response:
 
 
 def _may_see(acl: Any, mount: "Mount", path: str) -> bool:
-    """A right on the mount as a whole, or on the path that was asked for."""
+    """Return whether the ACL grants anything on the mount or on the requested path."""
     return bool(acl.has_mount_access(mount.path)) or acl.capabilities(path) != ["deny"]
 
 
 async def resultant_acl(engine: "SystemEngine", request: Request) -> Response:
-    """The rules that the asking token's policies come to."""
+    """Return the effective ACL of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
     return Response(data=engine.parts.rights.of(request.auth, request.identity_policies).resultant())
 
 
 async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
-    """How many service tokens there are."""
+    """Count the service tokens."""
     view = engine.parts.barrier.view("token/accessor/")
     total, after = 0, ""
     while page := view.list_page("", after, COUNT_PAGE):
@@ -86,12 +86,12 @@ async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def count_entities(engine: "SystemEngine", _request: Request) -> Response:
-    """How many entities there are."""
+    """Count the entities."""
     return Response(data={"counters": {"entities": {"total": engine.parts.identity.count()}}})
 
 
 async def openapi(engine: "SystemEngine", request: Request) -> Response:
-    """The OpenAPI document of everything mounted that the token may see."""
+    """Return the OpenAPI document for the mounts that are visible to the token."""
     generic, generation = bool(request.get("generic_mount_paths")), engine.parts.mounts.generation
     wanted = generic, await visible(engine.parts, request)
     known = engine.documents.pop(wanted, None)

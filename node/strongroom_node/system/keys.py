@@ -16,26 +16,26 @@ if TYPE_CHECKING:
 
 
 _ENCODED_CHARACTERS_MAX: Final = 4096
-"""Of a generated token, which has some hundred. Nobody has to be known to have one decoded."""
+"""Limit for an encoded token, which has a few hundred characters. The path that decodes it is unauthenticated."""
 
 
 async def key_status(engine: "SystemEngine", _request: Request) -> Response:
-    """The term of the key in use, since when, and how often it encrypted."""
+    """Return the active key's term, install time and encryption count."""
     return Response(data=rotation.key_status(engine.core.parts.barrier), flat=True)
 
 
 async def rotate(engine: "SystemEngine", _request: Request) -> None:
-    """Add a new key term to the keyring; what was written before still opens."""
+    """Add a new key term to the keyring. Data encrypted under earlier terms remains readable."""
     await rotation.rotate(engine.core.parts.barrier)
 
 
 async def read_rotation(engine: "SystemEngine", _request: Request) -> Response:
-    """When the key rotates by itself."""
+    """Return the configuration of automatic key rotation."""
     return Response(data=rotation.rotation_config(engine.core.parts.barrier))
 
 
 async def write_rotation(engine: "SystemEngine", request: Request) -> None:
-    """Set when the key rotates by itself."""
+    """Configure automatic key rotation."""
     await rotation.configure_rotation(
         engine.core.parts.barrier,
         enabled=request.get("enabled"),
@@ -45,27 +45,27 @@ async def write_rotation(engine: "SystemEngine", request: Request) -> None:
 
 
 async def backup(engine: "SystemEngine", _request: Request) -> Response:
-    """The PGP-encrypted unseal keys that the last rekey kept."""
+    """Return the PGP-encrypted unseal keys that the last rekey backed up."""
     return Response(data=engine.core.keeper.rekey.backup(), flat=True)
 
 
 async def delete_backup(engine: "SystemEngine", _request: Request) -> None:
-    """Drop the kept unseal keys."""
+    """Delete the backup of the unseal keys."""
     await engine.core.keeper.rekey.delete_backup()
 
 
 async def recovery_backup(engine: "SystemEngine", _request: Request) -> Response:
-    """The PGP-encrypted recovery keys that the last rekey kept."""
+    """Return the PGP-encrypted recovery keys that the last rekey backed up."""
     return Response(data=engine.core.keeper.rekey_recovery.backup(), flat=True)
 
 
 async def delete_recovery_backup(engine: "SystemEngine", _request: Request) -> None:
-    """Drop the kept recovery keys."""
+    """Delete the backup of the recovery keys."""
     await engine.core.keeper.rekey_recovery.delete_backup()
 
 
 async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
-    """A generated root token in clear, from its encoded form and the one-time password."""
+    """Decode a generated root token with its one-time password."""
     encoded: str = request.get("encoded_token", "")
     otp: str = request.get("otp", "")
     if not encoded or not otp:
@@ -81,12 +81,12 @@ async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
 
 
 async def seal(engine: "SystemEngine", _request: Request) -> None:
-    """Forget the keys: nothing is served until the node is unsealed again."""
+    """Seal the node: discard its keys and stop serving requests until it is unsealed."""
     await engine.core.keeper.seal()
 
 
 async def step_down(engine: "SystemEngine", _request: Request) -> None:
-    """Give up being active. A node alone stays active, as nobody else could be."""
+    """Step down as the active node. A standalone node stays active."""
     await engine.core.cluster.step_down()
 
 

@@ -1,4 +1,4 @@
-"""`sys/leases/`: look up, list, renew and revoke leases; and the old spellings of the same."""
+"""`sys/leases/`: look up, list, renew and revoke leases. Includes the legacy paths directly below `sys/`."""
 
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 SHOWN_MAX: Final = 10_000
-"""Irrevocable leases that a list shows by default."""
+"""Default limit for a listing of irrevocable leases."""
 
 MORE: Final = (
     "Command halted because many irrevocable leases were found. To emit the entire list, re-run the command with "
@@ -24,7 +24,7 @@ MORE: Final = (
 
 
 async def lookup(engine: "SystemEngine", request: Request) -> Response:
-    """A lease's times."""
+    """Return a lease's timestamps and TTL."""
     lease_id = _lease_id(request)
     lease = engine.parts.leases.get(lease_id)
     if lease is None:
@@ -42,7 +42,7 @@ async def lookup(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def list_leases(engine: "SystemEngine", request: Request) -> Response | None:
-    """Names one level below a prefix."""
+    """List the lease IDs and prefixes one level below a prefix."""
     prefix = request.get("prefix", "")
     if prefix and "prefix" in request.data:
         _require_list(engine, request, f"sys/leases/lookup/{prefix.strip('/')}/")
@@ -50,7 +50,7 @@ async def list_leases(engine: "SystemEngine", request: Request) -> Response | No
 
 
 def _require_list(engine: "SystemEngine", request: Request, path: str) -> None:
-    """Ask the policies for the path that a prefix in the query stands for. Raises PolicyDenied."""
+    """Authorize the path that is equivalent to a prefix passed in the query. Raises PolicyDenied."""
     if request.auth is None:
         raise PolicyDenied
     decision = engine.parts.rights.of(request.auth, request.identity_policies).check(Operation.LIST, path, request.data)
@@ -59,7 +59,7 @@ def _require_list(engine: "SystemEngine", request: Request, path: str) -> None:
 
 
 async def renew(engine: "SystemEngine", request: Request) -> Response | None:
-    """Give a secret's lease a new end."""
+    """Renew a secret's lease."""
     increment = max(0.0, request.get("increment", 0.0))
     return await engine.parts.leases.renew(
         _lease_id(request),
@@ -71,7 +71,7 @@ async def renew(engine: "SystemEngine", request: Request) -> Response | None:
 
 
 async def revoke(engine: "SystemEngine", request: Request) -> Response | None:
-    """Revoke one lease, at once or soon."""
+    """Revoke a lease, synchronously or in the background."""
     lease_id = _lease_id(request)
     if request.get("sync", True):
         await engine.parts.leases.revoke(lease_id)
@@ -88,19 +88,19 @@ async def revoke_prefix(engine: "SystemEngine", request: Request) -> Response | 
 
 
 async def revoke_force(engine: "SystemEngine", request: Request) -> None:
-    """Drop every lease below a prefix, even those whose engine fails."""
+    """Revoke every lease below a prefix, and delete it even if its engine fails."""
     await engine.parts.leases.revoke_prefix(_prefix(request), force=True)
 
 
-async def tidy(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- the shape of a handler
-    """Start tidying up after errors of the past."""
+async def tidy(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+    """Start a background tidy of leases."""
     return Response(
         warnings=[TIDY_STARTED if engine.parts.expiration.start_tidy("leases") else TIDY_RUNNING], status=202
     )
 
 
 async def count(engine: "SystemEngine", request: Request) -> Response | None:
-    """How many irrevocable leases there are, by mount."""
+    """Count the irrevocable leases by mount."""
     if request.get("type", "").lower() != "irrevocable":
         return None
     counts = engine.parts.leases.count_irrevocable()
@@ -108,7 +108,7 @@ async def count(engine: "SystemEngine", request: Request) -> Response | None:
 
 
 async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response | None:
-    """The irrevocable leases, with the reason of each."""
+    """List the irrevocable leases with their revocation errors."""
     if request.get("type", "").lower() != "irrevocable":
         return None
     limit = _limit(request)
@@ -121,7 +121,7 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
 
 
 def _limit(request: Request) -> int | None:
-    """At most how many are shown; None for all."""
+    """Parse the `limit` parameter. Return None for no limit."""
     text = request.get("limit", "")
     if not text:
         return SHOWN_MAX
@@ -133,7 +133,7 @@ def _limit(request: Request) -> int | None:
 
 
 def _lease_id(request: Request) -> str:
-    """The lease that is meant: the one in the URL, if there is one, since policies were asked for that."""
+    """Return the lease ID. One in the URL takes precedence, because that is the path the ACL authorized."""
     lease_id: str = request.get("url_lease_id", "") or request.get("lease_id", "")
     if not lease_id:
         raise BadRequest("lease_id must be specified")
@@ -143,7 +143,7 @@ def _lease_id(request: Request) -> str:
 def _prefix(request: Request) -> str:
     prefix: str = request.get("prefix", "")
     if not prefix.strip("/"):
-        # Nobody means every lease of the cluster, the caller's own token included.
+        # An empty prefix would revoke every lease in the cluster, including that of the caller's token.
         raise BadRequest("prefix must be specified")
     return prefix
 

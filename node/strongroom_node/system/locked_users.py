@@ -1,4 +1,4 @@
-"""`sys/locked-users`: who is locked out after failed logins."""
+"""`sys/locked-users`: users who are locked out after failed logins."""
 
 from typing import TYPE_CHECKING
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 async def locked(engine: "SystemEngine", request: Request) -> Response:
-    """Locked users by mount accessor."""
+    """List the locked users by mount accessor."""
     wanted = request.get("mount_accessor", "")
     by_mount = engine.parts.lockout.locked(engine.parts.now())
     accessors = [
@@ -26,7 +26,7 @@ async def locked(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def unlock(engine: "SystemEngine", request: Request) -> None:
-    """Let a locked user try again."""
+    """Unlock a user."""
     engine.parts.lockout.unlock(request.get("mount_accessor"), request.get("alias_identifier"))
 
 

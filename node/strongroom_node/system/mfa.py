@@ -17,19 +17,19 @@ _TEXT_CHARACTERS_MAX: Final = 8192
 
 
 class _Payload(Map):
-    """A map that anybody may send: as a text it is short, for its entries are not counted before it is decoded."""
+    """A map from an unauthenticated client. Its string form is limited, as entries are counted only after decoding."""
 
     __slots__ = ()
 
     def coerce(self, value: Any) -> Any:
-        """A dict."""
+        """Convert the value to a dict. Raises FieldInvalid if it is too long a string."""
         if isinstance(value, str) and len(value) > _TEXT_CHARACTERS_MAX:
             raise FieldInvalid(f"the text is longer than {_TEXT_CHARACTERS_MAX} characters")
         return Map.coerce(self, value)
 
 
 async def validate(engine: "SystemEngine", request: Request) -> Response:
-    """The token that the login asked for."""
+    """Validate the second factor and return the token for the pending login."""
     login_id = request.get("mfa_request_id", "")
     if not login_id:
         raise BadRequest("missing request ID")

@@ -1,4 +1,4 @@
-"""`sys/monitor`: the log of this node as it is written."""
+"""`sys/monitor`: a live stream of this node's log."""
 
 from typing import TYPE_CHECKING
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 async def monitor(engine: "SystemEngine", request: Request) -> Response:
-    """Lines from now on, until the client hangs up."""
+    """Stream new log lines until the client disconnects."""
     level = level_named(request.get("log_level") or "info")
     if level is None:
         raise BadRequest(f"unknown log_level; one of {', '.join(LEVELS)}")

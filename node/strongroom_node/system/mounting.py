@@ -70,7 +70,7 @@ _LOCKOUT_FIELDS: dict[str, Field] = {
     "lockout_disable": Bool(),
 }
 _LOCKOUT_ALIASES = {"lockout_counter_reset": "lockout_counter_reset_duration", "disable_lockout": "lockout_disable"}
-"""The names that the server's configuration file uses for the same settings."""
+"""Aliases: the names of these settings in the server configuration file."""
 _COPIED_SETTINGS = ("listing_visibility", "force_no_cache", "trim_request_trailing_slashes")
 
 
@@ -236,9 +236,9 @@ def _parse_options(options: dict[str, Any]) -> dict[str, str]:
 
 
 def warn_of_ineffective_settings(parts: Parts, mount: Mount, fields: dict[str, Any]) -> Response | None:
-    """Warn of the settings of an enable or tune request that this mount ignores.
+    """Return warnings for the settings of an enable or tune request that this mount ignores.
 
-    The pipeline warns of `Ignored` fields of the request itself, but does not look into its maps.
+    The pipeline warns about top-level `Ignored` fields, but does not inspect nested maps.
     """
     config = fields.get("config") or {}
     warnings = [

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
-    """Every secrets engine, by path."""
+    """List the secrets engines by path."""
     data = {path: describe(mount) for path, mount in sorted(engine.parts.mounts.all().items()) if not mount.is_auth}
     return Response(data=data, flat=True)
 
@@ -48,13 +48,13 @@ async def enable(engine: "SystemEngine", request: Request) -> Response | None:
 
 
 async def disable(engine: "SystemEngine", request: Request) -> None:
-    """Revoke a mount's leases, drop its data and unmount it."""
+    """Revoke a mount's leases, delete its data and unmount it."""
     path = request.get("path") + "/"
     if path in PROTECTED:
         raise BadRequest(f'cannot unmount "{path}"')
     mount = engine.parts.mounts.get(path)
     if mount is not None and mount.is_auth:
-        # sys/auth asks for sudo, and spares the token store.
+        # Auth methods are disabled through sys/auth, which requires sudo and protects the token store.
         raise BadRequest(f'cannot unmount "{path}"')
     if mount is not None:
         await engine.core.moves.disable(mount)
@@ -95,7 +95,7 @@ def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:
 
 
 async def remount(engine: "SystemEngine", request: Request) -> Response:
-    """Move a mount to another path. Its data stay; its leases are revoked."""
+    """Move a mount to another path. Its data is preserved and its leases are revoked."""
     parts = engine.parts
     given_from, given_to = request.get("from", ""), request.get("to", "")
     if not given_from or not given_to:
@@ -127,7 +127,7 @@ def _move_path(path: str) -> str:
 
 
 async def remount_status(engine: "SystemEngine", request: Request) -> Response | None:
-    """How a move went."""
+    """Return the status of a mount migration."""
     found = engine.core.moves.status(request.get("migration_id"))
     return None if found is None else Response(data=found)
 

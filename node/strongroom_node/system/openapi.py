@@ -1,4 +1,4 @@
-"""OpenAPI 3 of everything mounted, from the same declarations that route and validate."""
+"""The OpenAPI 3 document, generated from the path declarations that also drive routing and validation."""
 
 import re
 from collections.abc import Sequence
@@ -35,7 +35,7 @@ _ERRORS = {
 
 
 async def visible(parts: Parts, request: Request) -> tuple[str, ...]:
-    """Paths of the mounts that the token may see; `sys/` and `auth/token/` are for everybody."""
+    """Return the paths of the mounts that the token may see. `sys/` and `auth/token/` are always visible."""
     acl = await parts.rights.read(request.auth, request.identity_policies) if request.auth is not None else None
     return tuple(
         path
@@ -47,7 +47,7 @@ async def visible(parts: Parts, request: Request) -> tuple[str, ...]:
 
 
 def document(parts: Parts, mount_paths: tuple[str, ...], *, generic_mount_paths: bool = False) -> dict[str, Any]:
-    """The OpenAPI document of some mounts."""
+    """Build the OpenAPI document for the given mounts."""
     written, described = _Written(), set[str]()
     for mount_path in mount_paths:
         mount = parts.mounts.all()[mount_path]
@@ -82,7 +82,7 @@ def document(parts: Parts, mount_paths: tuple[str, ...], *, generic_mount_paths:
 
 
 class _Written:
-    """What there is of the document: paths, bodies by their names, and the names of operations."""
+    """The document under construction: its paths, its body schemas by name, and the operation IDs in use."""
 
     def __init__(self) -> None:
         self.paths: dict[str, Any] = {}
@@ -90,13 +90,13 @@ class _Written:
         self._names: set[str] = set()
 
     def name(self, wanted: str, ours: str) -> str:
-        """A name that no other operation has: of several mounts of one type the first has Vault's."""
+        """Reserve a unique operation ID. Of several mounts of one type, only the first gets Vault's ID."""
         name = ours if not wanted or wanted in self._names else wanted
         self._names.add(name)
         return name
 
     def body(self, operation: str, suffix: str, properties: dict[str, Any], required: Sequence[str] = ()) -> str:
-        """Describe the body of an operation's request or answer; the name that it has."""
+        """Add the schema of an operation's request or response body, and return its name."""
         name = "".join(word[:1].upper() + word[1:] for word in operation.split("-")) + suffix
         self.bodies[name] = {"type": "object", "properties": properties}
         if required:
@@ -135,7 +135,7 @@ def _add(written: _Written, mount: Mount, path: Path, *, generic: bool) -> None:
 
 
 def _note_list(item: dict[str, Any]) -> bool:
-    """A path that is read and listed: the one GET lists if `list` says so."""
+    """Add an optional `list` parameter to the GET of a path that supports both read and list. Return True."""
     item["get"]["parameters"].append(_list_parameter(required=False))
     return True
 

@@ -75,7 +75,7 @@ PATHS: tuple[Path, ...] = (
 
 
 def system_type(parts: Parts, core: "Core | None") -> EngineType:
-    """The declaration of `sys/` for one node; `core` is None in a worker."""
+    """Declare the `sys/` engine type for one node. `core` is None in a worker."""
     return EngineType(
         name="system",
         summary="Endpoints for control, policy and debugging.",

@@ -16,7 +16,7 @@ KINDS = ("auth", "database", "secret")
 
 
 async def catalog(engine: "SystemEngine", _request: Request) -> Response:
-    """Every plugin by kind, and in detail."""
+    """Return the plugin catalog, by type and as a detailed list."""
     data: dict[str, Any] = {kind: engine.parts.plugins.names(kind) for kind in KINDS}
     data["detailed"] = [
         {"builtin": True, "deprecation_status": "supported", "name": name, "type": kind, "version": RUNNING_VERSION}
@@ -27,7 +27,7 @@ async def catalog(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def names(engine: "SystemEngine", request: Request) -> Response | None:
-    """The plugins of one kind."""
+    """List the plugins of one type."""
     return listing(engine.parts.plugins.names(_kind(request)))
 
 
@@ -39,7 +39,7 @@ def _kind(request: Request) -> str:
 
 
 async def read(engine: "SystemEngine", request: Request) -> Response | None:
-    """One plugin."""
+    """Return a plugin's catalog entry."""
     name = request.get("name")
     if name not in engine.parts.plugins.names(_kind(request)):
         return None
@@ -57,12 +57,12 @@ async def read(engine: "SystemEngine", request: Request) -> Response | None:
 
 
 async def refuse(_engine: "SystemEngine", _request: Request) -> None:
-    """External plugins do not exist here: engines arrive as packages."""
+    """Reject changes to the catalog. Engines are installed as Python packages, not as external plugins."""
     raise BadRequest("external plugin binaries are not supported; engines are installed as Python packages")
 
 
 async def reload(engine: "SystemEngine", request: Request) -> Response:
-    """Make the engines of a plugin, or of some mounts, anew."""
+    """Validate the request, then drop the router's cached engines so that they are recreated."""
     if not request.get("plugin") and not request.get("mounts"):
         raise BadRequest("plugin or mounts must be provided")
     known = engine.parts.mounts.all()

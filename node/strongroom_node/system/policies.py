@@ -1,4 +1,4 @@
-"""`sys/policies/*` and the older `sys/policy`."""
+"""`sys/policies/*` and the legacy `sys/policy`."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -13,31 +13,31 @@ if TYPE_CHECKING:
 
 
 async def names(engine: "SystemEngine", _request: Request) -> Response | None:
-    """Names of all policies; `root` stands last."""
+    """List the ACL policies, with `root` last."""
     return listing(engine.parts.policies.names())
 
 
 async def names_below(engine: "SystemEngine", request: Request) -> Response | None:
-    """Names of the policies in a folder; policy names may hold slashes."""
+    """List the ACL policies below a prefix. Policy names may contain slashes."""
     folder = request.get("name").strip("/") + "/"
     found = engine.parts.policies.names()
     return listing([name[len(folder) :] for name in found if name.startswith(folder)])
 
 
 async def old_names(engine: "SystemEngine", _request: Request) -> Response:
-    """Names of all policies, under both keys that old clients read."""
+    """List the ACL policies under both keys that legacy clients read."""
     found = engine.parts.policies.names()
     return Response(data={"keys": found, "policies": found}, flat=True)
 
 
 async def read(engine: "SystemEngine", request: Request) -> Response | None:
-    """One policy."""
+    """Return an ACL policy."""
     found = engine.parts.policies.read(request.get("name"))
     return None if found is None else Response(data={"name": found.name, "policy": found.text})
 
 
 async def old_read(engine: "SystemEngine", request: Request) -> Response | None:
-    """One policy, its text under `rules`."""
+    """Return an ACL policy in the legacy format, with its text under `rules`."""
     found = engine.parts.policies.read(request.get("name"))
     return None if found is None else Response(data={"name": found.name, "rules": found.text}, flat=True)
 
@@ -57,17 +57,17 @@ async def write(engine: "SystemEngine", request: Request) -> Response | None:
 
 
 async def delete(engine: "SystemEngine", request: Request) -> None:
-    """Drop a policy. Tokens keep its name, which then grants nothing."""
+    """Delete an ACL policy. Tokens keep its name, which then grants nothing."""
     await engine.parts.policies.delete(request.get("name"))
 
 
 async def password_names(engine: "SystemEngine", _request: Request) -> Response | None:
-    """Names of all password policies."""
+    """List the password policies."""
     return listing(engine.parts.policies.password_names())
 
 
 async def password_read(engine: "SystemEngine", request: Request) -> Response:
-    """One password policy."""
+    """Return a password policy."""
     text: Any = engine.parts.policies.password_read(request.get("name"))
     if text is None:
         raise NotFound("1 error occurred:\n\t* policy does not exist\n\n")
@@ -75,17 +75,17 @@ async def password_read(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def password_write(engine: "SystemEngine", request: Request) -> None:
-    """Create or replace a password policy, after trying it."""
+    """Validate a password policy, then create or replace it."""
     await engine.parts.policies.password_write(request.get("name"), request.get("policy", ""))
 
 
 async def password_delete(engine: "SystemEngine", request: Request) -> None:
-    """Drop a password policy."""
+    """Delete a password policy."""
     await engine.parts.policies.password_delete(request.get("name"))
 
 
 async def password_generate(engine: "SystemEngine", request: Request) -> Response:
-    """A password by a policy."""
+    """Generate a password from a password policy."""
     return Response(data={"password": engine.parts.policies.generate_password(request.get("name"))})
 
 

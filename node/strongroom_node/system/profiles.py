@@ -1,4 +1,4 @@
-"""`sys/pprof`: where the core process of this node spends its time and its memory."""
+"""`sys/pprof`: CPU, memory and stack profiles of this node's core process."""
 
 import asyncio
 import threading
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
 SECONDS: Final = 30
 SECONDS_MAX: Final = 60
-"""A request may take 90."""
+"""Below the request timeout of 90 seconds."""
 
 _sampling = asyncio.Lock()
-"""Held while one samples: two would measure each other."""
+"""Held during CPU profiling, because concurrent profilers would measure each other."""
 
 
 async def _goroutines(_request: Request) -> Profile:
@@ -48,7 +48,7 @@ async def _processor(request: Request) -> Profile:
         try:
             return await asyncio.to_thread(samples.processor_use, seconds, is_over)
         finally:
-            is_over.set()  # nobody waits for it any more, or the node stops
+            is_over.set()  # stop sampling if the request is canceled or the node shuts down
 
 
 _KINDS: Final[dict[str, tuple[str, Callable[[Request], Awaitable[Profile]]]]] = {
@@ -61,7 +61,7 @@ _KINDS: Final[dict[str, tuple[str, Callable[[Request], Awaitable[Profile]]]]] = 
 
 
 async def index(_engine: "SystemEngine", _request: Request) -> Response:
-    """The kinds of profiles."""
+    """List the available profiles."""
     lines = [f"{name:14}{summary}" for name, (summary, _) in _KINDS.items()]
     text = "\n".join([*lines, "", "Each is a file for `go tool pprof`, or text with ?debug=1.", ""])
     return Response(raw=Answer(200, text.encode(), "text/plain; charset=utf-8"))

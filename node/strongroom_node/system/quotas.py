@@ -19,12 +19,12 @@ QUOTAS_MAX = 10_000
 
 
 async def names(engine: "SystemEngine", _request: Request) -> Response | None:
-    """The names of all rate limits."""
+    """List the rate limit quotas."""
     return listing(sorted(engine.parts.quotas.rules()))
 
 
 async def read(engine: "SystemEngine", request: Request) -> Response | None:
-    """One rate limit."""
+    """Return a rate limit quota."""
     rule = engine.parts.quotas.rules().get(request.get("name"))
     if rule is None:
         return None
@@ -45,7 +45,7 @@ async def read(engine: "SystemEngine", request: Request) -> Response | None:
 
 
 async def write(engine: "SystemEngine", request: Request) -> None:
-    """Create a rate limit or replace it. Left out fields take their defaults again, as in Vault."""
+    """Create or replace a rate limit quota. As in Vault, omitted fields are reset to their defaults."""
     rate = request.get("rate", 0.0)
     if rate <= 0:
         raise BadRequest("'rate' is invalid")
@@ -78,7 +78,7 @@ def _has_roles(engine: "SystemEngine", path: str) -> bool:
 
 
 def _mounted_path(engine: "SystemEngine", path: str) -> str:
-    """The quota's path: a mount's gets its slash, a name its one spelling. Raises BadRequest if no mount holds it."""
+    """Return a quota's canonical path; a mount path gets a trailing slash. Raises BadRequest if no mount matches."""
     if not path:
         return ""
     route = engine.parts.router.find(path)
@@ -89,19 +89,19 @@ def _mounted_path(engine: "SystemEngine", path: str) -> str:
 
 
 async def delete(engine: "SystemEngine", request: Request) -> None:
-    """Drop a rate limit."""
+    """Delete a rate limit quota."""
     if request.get("name") in engine.parts.quotas.rules():
         await engine.parts.quotas.delete(request.get("name"))
 
 
 async def read_config(engine: "SystemEngine", _request: Request) -> Response:
-    """The settings for all quotas."""
+    """Return the global quota configuration."""
     config = msgspec.structs.asdict(engine.parts.quotas.config())
     return Response(data={name: list(value) if isinstance(value, tuple) else value for name, value in config.items()})
 
 
 async def write_config(engine: "SystemEngine", request: Request) -> None:
-    """Set what holds for all quotas."""
+    """Update the global quota configuration."""
     await engine.parts.quotas.configure(updated(engine.parts.quotas.config(), request))
 
 

@@ -1,4 +1,4 @@
-"""`sys/storage/raft/` and `sys/ha-status`: the members of the cluster, and how new ones come in."""
+"""`sys/storage/raft/` and `sys/ha-status`: cluster membership, joining and autopilot."""
 
 from typing import TYPE_CHECKING
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def cluster_of(engine: "SystemEngine") -> Cluster:
-    """The node's cluster. Raises UnsupportedPath where the storage is not raft."""
+    """Return the node's Raft cluster. Raises UnsupportedPath with any other storage."""
     cluster = engine.core.cluster
     if not isinstance(cluster, Cluster):
         raise UnsupportedPath
@@ -32,17 +32,17 @@ def _server_id(request: Request) -> str:
 
 
 async def configuration(engine: "SystemEngine", _request: Request) -> Response:
-    """Who belongs to the cluster, where they are and who votes."""
+    """Return the Raft configuration: the members, their addresses and their voter status."""
     return Response(data={"config": cluster_of(engine).membership.configuration()})
 
 
 async def ha_status(engine: "SystemEngine", _request: Request) -> Response:
-    """Every node of the cluster, and which one is active."""
+    """List the nodes of the cluster and show which one is active."""
     return Response(data={"nodes": engine.core.cluster.nodes()}, flat=True)
 
 
 async def remove_peer(engine: "SystemEngine", request: Request) -> Response | None:
-    """Remove a node; it stops serving, and may come back with an empty storage folder only."""
+    """Remove a node. It stops serving, and can rejoin only with an empty storage directory."""
     node_id = _server_id(request)
     if await cluster_of(engine).membership.remove(node_id):
         return None
@@ -50,22 +50,22 @@ async def remove_peer(engine: "SystemEngine", request: Request) -> Response | No
 
 
 async def promote(engine: "SystemEngine", request: Request) -> None:
-    """Let a node have a vote that was to have none."""
+    """Make a non-voter eligible to become a voter."""
     await cluster_of(engine).membership.promote(_server_id(request))
 
 
 async def demote(engine: "SystemEngine", request: Request) -> None:
-    """Take a node's vote for good."""
+    """Make a node a permanent non-voter."""
     await cluster_of(engine).membership.demote(_server_id(request))
 
 
 async def challenge(engine: "SystemEngine", request: Request) -> Response:
-    """What a node must open to be let in."""
+    """Issue the challenge that a joining node must decrypt."""
     return Response(data=cluster_of(engine).admission.challenge(_server_id(request)))
 
 
 async def answer(engine: "SystemEngine", request: Request) -> Response:
-    """Let a node in that has opened its challenge."""
+    """Admit a node that has decrypted its challenge."""
     candidate = Candidate(
         _server_id(request),
         str(request.get("cluster_addr", "")),
@@ -79,7 +79,7 @@ async def answer(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def autopilot_config(engine: "SystemEngine", _request: Request) -> Response:
-    """How autopilot is set up."""
+    """Return the autopilot configuration."""
     config = cluster_of(engine).autopilot.config()
     return Response(
         data={
@@ -95,13 +95,13 @@ async def autopilot_config(engine: "SystemEngine", _request: Request) -> Respons
 
 
 async def configure_autopilot(engine: "SystemEngine", request: Request) -> None:
-    """Change how autopilot is set up; what is not given stays."""
+    """Update the autopilot configuration. Omitted fields are unchanged."""
     changes = {_SETTINGS[name]: request.get(name) for name in _SETTINGS if request.has(name)}
     await cluster_of(engine).autopilot.configure(changes)
 
 
 async def autopilot_state(engine: "SystemEngine", _request: Request) -> Response:
-    """How autopilot sees the members."""
+    """Return autopilot's view of the members' health."""
     return Response(data=cluster_of(engine).autopilot.state())
 
 
@@ -113,7 +113,7 @@ _SETTINGS = {
     "min_quorum": "min_quorum",
     "server_stabilization_time": "stabilization_seconds",
 }
-"""Vault's names to ours."""
+"""The names of the autopilot settings, by Vault's field name."""
 
 _SERVER = {"server_id": Text("Id of the node.")}
 

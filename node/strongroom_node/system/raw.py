@@ -1,4 +1,4 @@
-"""`sys/raw`: the barrier's entries themselves, for repair. There only if `raw_storage_endpoint` is set."""
+"""`sys/raw`: direct access to barrier entries, for repairs. Available only if `raw_storage_endpoint` is set."""
 
 import base64
 from typing import TYPE_CHECKING
@@ -26,7 +26,7 @@ PROTECTED = (
     "token/batch-key",
     "token/salt",
 )
-"""Key material that no API hands out: with it, who may only read here could make tokens or join the cluster."""
+"""Key material that is never exposed. With it, a caller with read access could forge tokens or join the cluster."""
 
 
 def _path(engine: "SystemEngine", request: Request) -> str:
@@ -39,7 +39,7 @@ def _path(engine: "SystemEngine", request: Request) -> str:
 
 
 async def read(engine: "SystemEngine", request: Request) -> Response | None:
-    """One entry; `encoding=base64` for values that are no text."""
+    """Read an entry. Binary values require `encoding=base64`."""
     value = engine.parts.barrier.whole.get(_path(engine, request))
     if value is None:
         return None
@@ -52,7 +52,7 @@ async def read(engine: "SystemEngine", request: Request) -> Response | None:
 
 
 async def write(engine: "SystemEngine", request: Request) -> None:
-    """Write one entry as it is."""
+    """Write an entry without validating its value."""
     path = _path(engine, request)
     text = str(request.get("value", ""))
     value = _decoded(text) if request.get("encoding") == "base64" else text.encode()
@@ -77,7 +77,7 @@ async def delete(engine: "SystemEngine", request: Request) -> None:
 
 
 async def names(engine: "SystemEngine", request: Request) -> Response | None:
-    """The keys below a folder."""
+    """List the keys below a prefix."""
     path = _path(engine, request)
     folder = path if not path or path.endswith("/") else path + "/"
     return listing(engine.parts.barrier.whole.list_page(folder, request.get("after", ""), 1000))
@@ -96,7 +96,7 @@ _FIELDS = {
 }
 
 PATHS = (
-    # No field names the entry here: a policy is asked for the path, and denies by it.
+    # This path has no field for the key: the ACL checks the request path, so a field would bypass deny rules.
     Path("raw", fields=_QUERY, read=read, list=names, sudo=True, help="Entries of the barrier."),
     Path(
         "raw/{path+}",

@@ -1,6 +1,6 @@
-"""`sys/seal-change`: moves an unsealed cluster to the seal in its reloaded configuration.
+"""`sys/seal-change`: migrates an unsealed cluster to the seal in its reloaded configuration.
 
-No field describes the new seal. A request that could would let its sender have the root key wrapped by their own KMS.
+No request field describes the new seal. Otherwise a caller could have the root key wrapped by their own KMS.
 """
 
 from typing import TYPE_CHECKING, Final

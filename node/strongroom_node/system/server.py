@@ -20,18 +20,18 @@ if TYPE_CHECKING:
 
 
 async def version_history(engine: "SystemEngine", _request: Request) -> Response:
-    """Which versions ran on this cluster, and since when."""
+    """List the versions that have run on this cluster, with their install times."""
     history = engine.parts.settings.read("versions")
     return Response(data={"keys": list(history), "key_info": history})
 
 
 async def loggers(engine: "SystemEngine", _request: Request) -> Response:
-    """The level of every logger."""
+    """Return the level of every logger."""
     return Response(data=dict(engine.core.host.log_levels()))
 
 
 async def logger(engine: "SystemEngine", request: Request) -> Response | None:
-    """The level of one logger."""
+    """Return the level of one logger."""
     name = request.get("name")
     level = engine.core.host.log_levels().get(name)
     return None if level is None else Response(data={name: level})
@@ -47,7 +47,7 @@ async def set_level(engine: "SystemEngine", request: Request) -> None:
 
 
 async def reset_level(engine: "SystemEngine", request: Request) -> None:
-    """Go back to the configured level."""
+    """Reset all loggers, or one, to the configured level."""
     engine.core.host.set_log_level("", request.get("name", ""))
 
 
@@ -63,7 +63,7 @@ async def read_seal_backend_status(engine: "SystemEngine", _request: Request) ->
 
 
 async def host_info(_engine: "SystemEngine", _request: Request) -> Response:
-    """The machine this node runs on."""
+    """Describe the host that this node runs on."""
     load = os.getloadavg()
     return Response(
         data={
@@ -81,13 +81,13 @@ async def host_info(_engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def metrics(engine: "SystemEngine", request: Request) -> Response:
-    """The node's metrics, for Prometheus or as a summary in JSON."""
+    """Return the node's metrics in Prometheus format or as a JSON summary."""
     raw = engine.parts.metrics.render(request.get("format", ""), request.headers.get("Accept", ""))
     return Response(raw=raw)
 
 
 async def in_flight(engine: "SystemEngine", _request: Request) -> Response:
-    """The requests under way."""
+    """List the requests in flight."""
     return Response(raw=Answer(200, msgspec.json.encode(engine.core.traffic.in_flight())))
 
 

@@ -1,4 +1,4 @@
-"""`sys/settings`: what operators have configured, at every path that is declared as a setting."""
+"""`sys/settings`: a bulk export of the configuration at all paths that are declared as settings."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 SETTINGS_MAX: Final = 1000
-"""In one answer, which has some hundred KiB then."""
+"""Maximum settings per response, which then has a few hundred KiB."""
 
 SLICE: Final = 32
-"""Settings that are read between two chances for other requests."""
+"""Settings read between yields to the event loop."""
 
 
 class Place(NamedTuple):
-    """Where a setting stands, in the order of the answer: its mount, the number of its declaration, and its name."""
+    """A setting's position in the response order: its mount, the index of its path declaration, and its name."""
 
     mount: str
     number: int
@@ -34,7 +34,7 @@ class Place(NamedTuple):
 
 
 async def settings(engine: "SystemEngine", request: Request) -> Response:
-    """The settings that the token may read, by their paths, without what is secret."""
+    """Return the settings that the token may read, by path and without secret fields."""
     if request.auth is None:
         raise PermissionDenied
     router = engine.parts.router
@@ -65,7 +65,7 @@ async def settings(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def _places(router: Router, after: Place | None) -> AsyncIterator[tuple[Route, Path, str]]:
-    """Every setting there is behind a place."""
+    """Yield all settings in order, starting after the given position."""
     for route in sorted(router.all(), key=lambda route: route.mount.path):
         for number, path in enumerate(route.table.paths):
             if not path.setting or route.mount.tainted:
@@ -78,7 +78,7 @@ async def _places(router: Router, after: Place | None) -> AsyncIterator[tuple[Ro
 
 
 def _place(router: Router, whole: str) -> Place:
-    """The place of a setting's path, whether the setting still exists or not. Raises BadRequest."""
+    """Convert a setting's path to its position, even if the setting no longer exists. Raises BadRequest."""
     route = router.find(whole)
     found = None if route is None else route.match(whole[len(route.mount.path) :], Operation.READ)
     if route is None or found is None or not found[0].setting:
@@ -87,7 +87,7 @@ def _place(router: Router, whole: str) -> Place:
 
 
 async def _names(route: Route, path: Path) -> list[str]:
-    """The names of the settings that a path stands for, in order; an empty one for a path without a name."""
+    """Return the sorted names of the settings at a path, or one empty name if the path has no parameter."""
     if not path.captures:
         return [""]
     found = route.match(path.pattern.rpartition("/")[0], Operation.LIST)
@@ -111,7 +111,7 @@ def _may_read(router: Router, acl: ACL, path: Path, whole: str) -> bool:
 
 
 async def _shown(route: Route, path: Path, name: str, asking: Request) -> dict[str, Any] | None:
-    """What a read of the setting answers, but for secrets; None if there is nothing."""
+    """Read a setting and return its declared, non-secret fields, or None if the read fails or returns nothing."""
     relative = _filled(path, name)
     request = Request(
         Operation.READ,

@@ -1,4 +1,4 @@
-"""`sys/storage/raft/snapshot`: saves the whole state of the cluster, and restores it."""
+"""`sys/storage/raft/snapshot`: save and restore snapshots of the cluster's state."""
 
 from typing import TYPE_CHECKING
 
@@ -15,7 +15,7 @@ GZIP = "application/gzip"
 
 
 def archives_of(engine: "SystemEngine") -> Archives:
-    """What saves and restores here. Raises UnsupportedPath where the storage is one node's own."""
+    """Return the component that saves and restores snapshots. Raises UnsupportedPath with single-node storage."""
     archives = engine.core.cluster.archives
     if archives is None:
         raise UnsupportedPath
@@ -23,17 +23,17 @@ def archives_of(engine: "SystemEngine") -> Archives:
 
 
 async def save(engine: "SystemEngine", _request: Request) -> Response:
-    """The whole state, as an archive."""
+    """Stream a snapshot archive."""
     return Response(stream=Stream(archives_of(engine).snapshots.pieces(), GZIP))
 
 
 async def restore(engine: "SystemEngine", request: Request) -> None:
-    """Put the state of an archive back; it must have been made under today's keys."""
+    """Restore a snapshot, which must have been taken under the cluster's current keys."""
     await _restore(engine, request, is_forced=False)
 
 
 async def restore_forced(engine: "SystemEngine", request: Request) -> None:
-    """Put the state of any archive back."""
+    """Restore a snapshot, even one that was taken under different keys."""
     await _restore(engine, request, is_forced=True)
 
 

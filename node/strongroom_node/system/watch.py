@@ -1,4 +1,4 @@
-"""`sys/watch`: an answer when something that the caller may read has changed."""
+"""`sys/watch`: a long poll that returns when a path that the caller may read has changed."""
 
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 WAIT_SECONDS_MAX: Final = 600.0
-"""Longer, and a token that has ended keeps its place for long."""
+"""Bounds how long a watch can hold its slot after its token expires."""
 
 BODY_BYTES_MAX: Final = 2 * PATHS_MAX * PATH_LENGTH_MAX
-"""The longest paths, with room for their indexes and for escapes."""
+"""Enough for the maximum number of the longest paths, plus their indexes and JSON escapes."""
 
 _DENIED: Final = "permission denied"
 _UNKNOWN: Final = "cannot be watched"
@@ -63,7 +63,7 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     if not 0 <= seconds <= WAIT_SECONDS_MAX:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")
     known, watchers = read_paths(request.get("paths") or {}), engine.core.parts.watchers
-    # Long policies are compiled here, so that polling never has to.
+    # Compile large policies now, so that polling does not have to.
     acl = await engine.parts.rights.read(request.auth, request.identity_policies)
     if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
         request.is_allowed = False
@@ -78,7 +78,7 @@ def _encode(request_id: str, answer: Answer) -> bytes:
 
 
 def _look(parts: Parts, caller: _Caller, known: Known) -> Answer | None:
-    """The answer as things stand: with the rights that the token has now, whatever it had before."""
+    """Compute the result from the current state and the token's current permissions."""
     entry = parts.tokens.lookup(caller.token)
     is_known = entry is not None and (not entry.bound_cidrs or address_in(caller.address, entry.bound_cidrs))
     if entry is None or not is_known or (entry.entity_id and not parts.identity.is_active(entry.entity_id)):
@@ -92,10 +92,10 @@ def _look(parts: Parts, caller: _Caller, known: Known) -> Answer | None:
 
 
 def _index(parts: Parts, acl: ACL, path: str) -> int | str:
-    """The index of the record behind a path, or why it is refused: the same whether or not there is a record."""
+    """Return the index of a path's record, or the reason for denial, which does not reveal whether it exists."""
     try:
         route, spelling = parts.router.find(path), parts.router.spelling(path)
-    except NotFound:  # a mount whose plugin has gone
+    except NotFound:  # the mount's plugin is not installed
         return _DENIED
     found = None if route is None else route.match(path[len(route.mount.path) :], Operation.READ)
     fields = {} if found is None else found[0].fields

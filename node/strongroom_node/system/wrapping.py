@@ -15,26 +15,26 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def wrap(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- the shape of a handler
-    """Answer with what was sent; the pipeline wraps it."""
+async def wrap(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+    """Echo the request data, which the pipeline then wraps."""
     if not request.wrap_ttl:
         raise BadRequest("endpoint requires response wrapping to be used")
     return Response(data=dict(request.data))
 
 
 async def unwrap(engine: "SystemEngine", request: Request) -> Response | None:
-    """The answer that was wrapped, as it would have been sent."""
+    """Return the wrapped response as it would originally have been sent."""
     body = await engine.parts.wrapping.unwrap(request, request.get("token", ""))
     return Response(raw=Answer(200, body)) if body else None
 
 
 async def rewrap(engine: "SystemEngine", request: Request) -> Response:
-    """Another token for the same answer."""
+    """Move a wrapped response to a new wrapping token."""
     return await engine.parts.wrapping.rewrap(request.get("token", "") or request.token)
 
 
 async def lookup(engine: "SystemEngine", request: Request) -> Response:
-    """When, where and for how long something was wrapped."""
+    """Return a wrapping token's creation path, creation time and TTL."""
     token = request.get("token", "") or request.token
     if not token:
         raise BadRequest('missing "token" value in input')
@@ -48,8 +48,8 @@ async def lookup(engine: "SystemEngine", request: Request) -> Response:
     )
 
 
-async def public_key(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- the shape of a handler
-    """The key that wrapping tokens in JWT form are signed with, as Vault shows it: two large numbers."""
+async def public_key(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+    """Return the public key for JWT wrapping tokens in Vault's format: its coordinates as two large integers."""
     x, y = await engine.parts.wrapping.public_key()
     data = {"jwt_x": msgspec.Raw(str(x).encode()), "jwt_y": msgspec.Raw(str(y).encode()), "jwt_curve": "p521"}
     return Response(data=data)

@@ -1,4 +1,4 @@
-"""The operation names of Vault's OpenAPI document, so that clients generated from it work here."""
+"""The operation IDs of Vault's OpenAPI document, for compatibility with clients generated from it."""
 
 import re
 from functools import cache
@@ -11,18 +11,18 @@ _PARAMETER: Final = re.compile(r"\{[^}]*\}")
 
 
 def name_of(mount: Mount, pattern: str, verb: str) -> str:
-    """The name of an operation, by the pattern of its path below the mount; empty if Vault has no such operation."""
+    """Return Vault's operation ID for a mount-relative path pattern, or an empty string if Vault has none."""
     below = _PARAMETER.sub("{}", pattern).rstrip("/")
     return _names().get((f"{_place(mount)}/{below}".rstrip("/"), verb), "")
 
 
 def variable_of(mount: Mount) -> str:
-    """The name of the mount's path, where that is a parameter."""
+    """Return the name of the path parameter that replaces the mount path in a generic document."""
     return f"{_place(mount).removeprefix('auth/')}_mount_path"
 
 
 def _place(mount: Mount) -> str:
-    """A mount by its type, with the version of `kv`."""
+    """Return the mount's prefix in the name tables: its type, including the version for `kv`."""
     kind = f"kv_v{(mount.options or {}).get('version', '1')}" if mount.type == "kv" else mount.type
     fixed = {"system": "sys", "token": "auth/token"}
     return fixed.get(kind) or (f"auth/{kind}" if mount.is_auth else kind)
@@ -30,7 +30,10 @@ def _place(mount: Mount) -> str:
 
 @cache
 def _names() -> dict[tuple[str, str], str]:
-    """All of them, by path and verb. A line is a path, then `verb=name` for each; an indented one goes on."""
+    """Parse the operation IDs, keyed by path and HTTP method.
+
+    Each line is a path followed by `verb=name` pairs. An indented line continues the previous one.
+    """
     found: dict[tuple[str, str], str] = {}
     text = (auth_methods.NAMES + secrets_engines.NAMES + system_paths.NAMES).replace("\n  ", " ")
     for line in text.splitlines():

@@ -1,4 +1,4 @@
-"""Auth methods, `token` among them. See `operation_names`."""
+"""Operation IDs of the auth methods, including `token`. See `operation_names`."""
 
 from typing import Final
 

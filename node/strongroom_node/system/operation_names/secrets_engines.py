@@ -1,4 +1,4 @@
-"""Secrets engines, `identity` among them. See `operation_names`."""
+"""Operation IDs of the secrets engines, including `identity`. See `operation_names`."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Paths below `sys/`. See `operation_names`."""
+"""Operation IDs of the paths below `sys/`. See `operation_names`."""
 
 from typing import Final
 
