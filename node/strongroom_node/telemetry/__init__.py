@@ -1,1 +1,1 @@
-"""Logs and metrics, for operators. Audit records are evidence, and have a package of their own."""
+"""Logs and metrics for operators. Audit records serve as evidence and are in the `audit` package."""

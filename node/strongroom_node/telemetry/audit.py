@@ -1,4 +1,4 @@
-"""Metrics of the audit: refused requests, and devices that are behind."""
+"""Audit metrics: failed records, the spool and device lag."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
@@ -13,7 +13,7 @@ _MILLISECONDS: Final = 1000.0
 
 
 def watch_audit(auditing: "Auditing", metrics: Metrics) -> None:
-    """Show what a node's audit counts."""
+    """Register a node's audit metrics."""
     broker = auditing.broker
     metrics.watched += [
         ("audit.log_request_failure", WatchedCounter(lambda: broker.requests_lost)),

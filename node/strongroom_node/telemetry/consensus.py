@@ -1,4 +1,4 @@
-"""The numbers of a cluster's node: what consensus, its journal, its connections and forwarding count."""
+"""Raft metrics: consensus, the journal, peer connections and request forwarding."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
@@ -14,7 +14,7 @@ _MILLISECONDS: Final = 1000.0
 
 
 def watch_consensus(cluster: Cluster, is_active: Callable[[], bool], metrics: Metrics) -> None:
-    """Show what this node's store counts, and what it knows of the others while it is active."""
+    """Register this node's Raft metrics, including those of its peers while it is active."""
     store = cluster.store
     stats = store.log.stats
     times = {
@@ -51,7 +51,7 @@ def watch_consensus(cluster: Cluster, is_active: Callable[[], bool], metrics: Me
 
 
 def _readings(cluster: Cluster, store: RaftStore, is_active: bool) -> Iterator[Reading]:
-    """What is asked at every scrape. None of it depends on an open barrier."""
+    """Yield the readings for one scrape. All but the snapshot metrics are also available while sealed."""
     log = store.log
     yield Reading("ha.rpc.client.forward.in_flight", store.peering.forwarded_waiting)
     yield Reading("ha.rpc.server.forward.in_flight", store.peering.forwarded_running)
@@ -76,7 +76,7 @@ def _readings(cluster: Cluster, store: RaftStore, is_active: bool) -> Iterator[R
 
 
 def _of_members(cluster: Cluster, store: RaftStore) -> Iterable[Reading]:
-    """What only the active node knows."""
+    """Yield the follower and autopilot readings, which only the active node has."""
     last_index = store.log.last_index
     for peer in store.log.peers():
         if not peer.is_leader:
@@ -92,7 +92,7 @@ def _of_members(cluster: Cluster, store: RaftStore) -> Iterable[Reading]:
 
 
 def of_snapshots(schedules: AutoSnapshots) -> Iterable[Reading]:
-    """When each schedule saved last, at any node, also before this one was started; and what it has left here."""
+    """Yield each schedule's last save time, which is replicated and survives restarts, and its local disk usage."""
     for name in schedules.names():
         schedule = schedules.schedule(name)
         if schedule is None:

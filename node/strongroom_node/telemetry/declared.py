@@ -6,7 +6,7 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """One metric. `name` lacks the prefix; braces stand for parts that come from the mount table."""
+    """A metric declaration. `name` omits the prefix; braces mark parts that come from the mount table."""
 
     name: str
     kind: str
@@ -171,4 +171,4 @@ DECLARED: Final = (
         ("auth_method", "cluster", "creation_ttl", "mount_point", "namespace", "token_type"),
     ),
 )
-"""The only list. docs/metrics.md has the same, which a test compares."""
+"""All metrics. A test checks that docs/metrics.md matches this list."""

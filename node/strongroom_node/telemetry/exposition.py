@@ -1,7 +1,7 @@
-"""Metrics as text for Prometheus, and as JSON in Vault's shape. Pure.
+"""Metrics in the Prometheus text format and in Vault's JSON format. No I/O.
 
-prometheus-client would add `_total` to the names of counters, and has no quantiles; Vault's names have to stay, so its
-text format is written here. It serves the numbers of the process itself.
+prometheus-client appends `_total` to counter names and does not support quantiles. To keep Vault's names, this module
+writes the text format itself. The library provides only the process metrics.
 """
 
 import json
@@ -30,7 +30,7 @@ class Point:
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """All series of one metric. `name` has dots; `kind` is gauge, counter or summary."""
+    """All series of one metric. `name` is dot-separated; `kind` is gauge, counter or summary."""
 
     name: str
     kind: str
@@ -39,13 +39,13 @@ class Family:
 
 
 def flat_name(name: str) -> str:
-    """`vault.core.unsealed` as Prometheus writes it."""
+    """Convert a name such as `vault.core.unsealed` to a valid Prometheus metric name."""
     flat = _OUTSIDE.sub("_", name)
     return f"_{flat}" if flat[:1].isdigit() else flat
 
 
 def prometheus_text(families: Iterable[Family]) -> str:
-    """Text format 0.0.4."""
+    """Render metrics in the Prometheus text format 0.0.4."""
     lines: list[str] = []
     for family in sorted(families, key=lambda family: family.name):
         name = flat_name(family.name)
@@ -62,7 +62,7 @@ def prometheus_text(families: Iterable[Family]) -> str:
 
 
 def json_summary(families: Iterable[Family], at: float) -> bytes:
-    """The last interval, in the shape of `GET sys/metrics`."""
+    """Render the last interval in the JSON format of `GET sys/metrics`."""
     gauges: list[dict[str, Any]] = []
     counters: list[dict[str, Any]] = []
     samples: list[dict[str, Any]] = []

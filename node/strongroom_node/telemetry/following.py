@@ -1,4 +1,4 @@
-"""The log as a stream, for one reader: `sys/monitor`."""
+"""Log streaming to one `sys/monitor` client."""
 
 import asyncio
 from collections import deque
@@ -10,17 +10,20 @@ from strongroom_node.telemetry.log import Log
 from strongroom_node.telemetry.log_format import Entry
 
 LINES_MAX: Final = 4096
-"""Lines that wait for a slow reader, about a second of a busy server that logs each request. Later ones are dropped."""
+"""Lines buffered for a slow client: about a second on a busy server that logs each request.
+
+Further lines are dropped.
+"""
 
 SILENCE_SECONDS: Final = 1.0
-"""After so long without a line, an empty piece lets the connection be looked at."""
+"""Idle time after which an empty chunk is yielded, so that the connection can be checked."""
 
 
 class Following:
-    """The lines of a log from now on. `changed` is called when somebody begins or ends to listen."""
+    """A stream of new log lines. `changed` is called when it subscribes to the log or unsubscribes."""
 
     def __init__(self, log: Log, level: str, render: Callable[[Entry], str], changed: Callable[[], None]) -> None:
-        """Nothing is kept before the first piece is asked for."""
+        """Set up the stream. Buffering starts only when the first chunk is requested."""
         self._log, self._level, self._render, self._changed = log, level, render, changed
         self._lines: deque[str] = deque()
         self._dropped = 0
@@ -29,27 +32,27 @@ class Following:
         self._leave: Callable[[], None] | None = None
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        """All lines that have come since the piece before."""
+        """Yield chunks, each with all lines logged since the previous one."""
         self._leave = self._log.tap(self._hear, self._level)
         self._changed()
-        yield b""  # so that the client learns at once that lines will come
+        yield b""  # start the response immediately
         while True:
             with suppress(TimeoutError):
-                # Not `wait_for`: in Python 3.11 it loses a cancellation that comes together with a line.
+                # In Python 3.11, `wait_for` loses a cancellation that coincides with a new line.
                 async with asyncio.timeout(SILENCE_SECONDS):
                     await self._arrived.wait()
             self._arrived.clear()
             yield self._take()
 
     def close(self) -> None:
-        """Stop listening."""
+        """Unsubscribe from the log."""
         if self._leave is not None:
             self._leave()
             self._leave = None
             self._changed()
 
     def _hear(self, entry: Entry) -> None:
-        """Keep a line, or say in its place that there are too many. Called on any thread."""
+        """Buffer a line, or count it as dropped if the buffer is full. May be called from any thread."""
         count = len(self._lines)
         if count >= LINES_MAX:
             self._dropped += 1
@@ -59,7 +62,7 @@ class Following:
             self._lines.append(self._render(missing))
             self._dropped = 0
         self._lines.append(self._render(entry))
-        with suppress(RuntimeError):  # the loop has ended, and the reader with it
+        with suppress(RuntimeError):  # the loop is closed, so there is no reader
             self._loop.call_soon_threadsafe(self._arrived.set)
 
     def _take(self) -> bytes:

@@ -1,4 +1,4 @@
-"""The log: structlog with five levels, one level a logger, to the terminal and to a file."""
+"""The server log: structlog with five levels, set per logger, written to the terminal and optionally to a file."""
 
 import asyncio
 import logging
@@ -20,7 +20,7 @@ NAMES: Final = (
     "audit", "core", "expiration", "http", "identity", "policy", "quotas", "seals", "server", "storage", "telemetry",
     "token",
 )  # fmt: skip
-"""Loggers that are known before they say anything."""
+"""Loggers that are registered before their first message."""
 
 LOGGERS_MAX: Final = 256
 _NOBODY: Final = 100
@@ -31,7 +31,7 @@ _EVENT: Final = "event"
 
 @dataclass(frozen=True, slots=True)
 class LogSettings:
-    """The settings of the log. `file` is empty for none; sizes are bytes, durations seconds, 0 meaning without end."""
+    """The log settings. An empty `file` means none. Sizes are in bytes and durations in seconds; 0 is unlimited."""
 
     level: str = "info"
     format: str = "standard"
@@ -42,14 +42,14 @@ class LogSettings:
 
 
 def level_named(text: str) -> str | None:
-    """The level that a word means, in any of Vault's spellings; None for a word that is none."""
+    """Return the level for any of Vault's level names, or None if the name is unknown."""
     word = text.strip().lower()
     word = _OTHER_WORDS.get(word, word)
     return word if word in LEVELS else None
 
 
 def logger_name(given: str) -> str:
-    """The name shown: a module's name is cut to its package, and whatever stores data is `storage`."""
+    """Return a logger's display name: its package, or a name under `storage` for the storage and cluster layers."""
     parts = given.split(".")
     if parts[0] == "strongroom_node" and len(parts) > 1:
         return parts[1]
@@ -59,7 +59,7 @@ def logger_name(given: str) -> str:
 
 
 class _Named:
-    """The log under a name, as structlog passes it to its wrapper."""
+    """A log and a logger name, which structlog passes to its wrapper class."""
 
     __slots__ = ("log", "name")
 
@@ -68,14 +68,14 @@ class _Named:
 
 
 class _Logger(structlog.BoundLoggerBase):
-    """Decides first whether anybody listens: a message below the level costs a comparison."""
+    """A logger that checks the level first, so that a filtered message costs only a comparison."""
 
     def trace(self, event: str, **fields: Any) -> None:
-        """For those who debug the program."""
+        """Log a message for developers who debug the server."""
         self._say(0, "trace", event, fields)
 
     def debug(self, event: str, **fields: Any) -> None:
-        """For those who debug their use of it."""
+        """Log a message for operators who debug their deployment."""
         self._say(10, "debug", event, fields)
 
     def info(self, event: str, **fields: Any) -> None:
@@ -83,19 +83,19 @@ class _Logger(structlog.BoundLoggerBase):
         self._say(20, "info", event, fields)
 
     def warning(self, event: str, **fields: Any) -> None:
-        """Log something that an operator should look at some day."""
+        """Log a condition that eventually needs an operator's attention."""
         self._say(30, "warn", event, fields)
 
     warn = warning
 
     def error(self, event: str, **fields: Any) -> None:
-        """Log something that an operator should look at now."""
+        """Log a condition that needs an operator's immediate attention."""
         self._say(40, "error", event, fields)
 
     critical = error
 
     def exception(self, event: str, **fields: Any) -> None:
-        """An error with the exception that is being handled."""
+        """Log an error with the exception that is being handled."""
         self._say(40, "error", event, {"exc_info": True, **fields})
 
     def _say(self, number: int, level: str, event: str, fields: dict[str, Any]) -> None:
@@ -110,7 +110,7 @@ class Log:
     def __init__(
         self, settings: LogSettings, stream: TextIO | None = None, now: Callable[[], float] = time.time
     ) -> None:
-        """Opens the file if there is one; raises OSError. `stream` is standard error unless given."""
+        """Open the log file, if one is configured. Raises OSError. `stream` defaults to standard error."""
         self._stream = sys.stderr if stream is None else stream
         self._now = now
         self._default = settings.level
@@ -133,7 +133,7 @@ class Log:
     # --- levels
 
     def number_of(self, name: str) -> int:
-        """The least severe level of a logger that anybody listens to, as a number."""
+        """Return a logger's numeric threshold: the lowest level that is written or sent to a listener."""
         found = self._numbers.get(name)
         if found is not None:
             return found
@@ -144,15 +144,15 @@ class Log:
 
     @property
     def number_of_any(self) -> int:
-        """The least severe level of any logger that anybody listens to, as a number."""
+        """Return the lowest numeric threshold of all loggers."""
         return min(self._tapped, *(self._written(name) for name in self._names))
 
     def _written(self, name: str) -> int:
-        """The least severe level of a logger that goes to the terminal and the file."""
+        """Return a logger's numeric threshold for the terminal and the file."""
         return LEVELS[self._own.get(name, self._default)]
 
     def set_level(self, level: str, name: str = "") -> None:
-        """Change one logger, or all; an empty level is the configured one. Unknown names are passed over."""
+        """Set the level of one logger or all. An empty level restores the configured one; unknown names are ignored."""
         if name:
             if name not in self._names:
                 return
@@ -168,18 +168,18 @@ class Log:
         self._numbers = {known: min(self._written(known), self._tapped) for known in self._names}
 
     def configure_level(self, level: str) -> None:
-        """A new configured level, for every logger."""
+        """Change the configured level and reset every logger to it."""
         self._default = level
         self.set_level("")
 
     def levels(self) -> dict[str, str]:
-        """The level of every known logger."""
+        """Return the level of every registered logger."""
         return {name: self._own.get(name, self._default) for name in sorted(self._names)}
 
     # --- writing
 
     def write(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
-        """Give one message to everybody who listens to its level. Never raises."""
+        """Send a message to every output and listener whose threshold it meets. Never raises."""
         entry, number = Entry(self._now(), level, name, event, fields), LEVELS[level]
         for tap, least in tuple(self._taps.items()):
             if number >= least:
@@ -190,15 +190,15 @@ class Log:
         try:
             self._stream.write(line)
             self._stream.flush()
-        except (OSError, ValueError):  # nobody reads it any more
+        except (OSError, ValueError):  # the stream is closed
             pass
         if self._file is not None:
             self._file.write(line)
 
     def tap(self, listener: Callable[[Entry], None], level: str) -> Callable[[], None]:
-        """Call `listener` with every message of at least this level, until what is returned is called.
+        """Call `listener` with every message at or above `level`, and return a function that unsubscribes it.
 
-        It also gets those that are not severe enough to be written. Messages come from any thread.
+        The listener also receives messages below the configured log level. It may be called from any thread.
         """
         self._taps[listener] = LEVELS[level]
         self._count()
@@ -211,23 +211,23 @@ class Log:
 
     @property
     def lines_lost(self) -> int:
-        """Lines that could not be written to the log file."""
+        """Return the number of lines that could not be written to the log file."""
         return 0 if self._file is None else self._file.lines_lost
 
     def reopen(self) -> None:
-        """Open the log file again, after somebody moved it away."""
+        """Reopen the log file after external rotation."""
         if self._file is not None:
             self._file.reopen()
 
     def close(self) -> None:
-        """Release the file."""
+        """Close the log file."""
         if self._file is not None:
             self._file.close()
 
-    # --- the process
+    # --- process-wide setup
 
     def install(self) -> None:
-        """Have structlog and the standard library's loggers write here."""
+        """Route structlog and the standard library's loggers to this log."""
         structlog.configure(
             processors=[_explain, self._finish],
             wrapper_class=_Logger,
@@ -246,7 +246,7 @@ class Log:
         root.handlers[:] = [handler for handler in root.handlers if not isinstance(handler, _Bridge)]
 
     def watch(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Log what no task caught, by type and place; asyncio itself would print the exception's text."""
+        """Log unhandled event loop exceptions by type and location. asyncio's handler would print their messages."""
 
         def handle(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
             error = context.get("exception")
@@ -262,7 +262,7 @@ class Log:
 
 
 def _explain(_logger: Any, _method: str, fields: structlog.typing.EventDict) -> structlog.typing.EventDict:
-    """Exceptions to types and places."""
+    """Replace `exc_info` with a trace of exception types and locations."""
     info = fields.pop("exc_info", None)
     if info:
         error = info if isinstance(info, BaseException) else info[1] if isinstance(info, tuple) else sys.exc_info()[1]
@@ -273,14 +273,14 @@ def _explain(_logger: Any, _method: str, fields: structlog.typing.EventDict) -> 
 
 
 class _Bridge(logging.Handler):
-    """Messages of libraries, under their first name."""
+    """A handler that forwards library messages under their top-level logger name."""
 
     def __init__(self, log: Log) -> None:
         super().__init__()
         self._log = log
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Write a record without its exception's text."""
+        """Write a record without its exception's message."""
         level = "error" if record.levelno >= logging.ERROR else "warn" if record.levelno >= logging.WARNING else "info"
         fields: dict[str, Any] = {}
         if record.exc_info and record.exc_info[1] is not None:

@@ -1,4 +1,4 @@
-"""The log file, and when a new one begins."""
+"""The log file and its rotation."""
 
 import os
 from collections.abc import Callable
@@ -12,22 +12,25 @@ _NANOSECONDS: Final = 1_000_000_000
 
 
 def log_path(configured: str) -> Path:
-    """The path of the log file: a folder (it ends with a slash) gets `vault.log`, a name without extension `.log`."""
+    """Return the log file's path.
+
+    A directory (trailing slash) gets `vault.log`; a name without a suffix gets `.log`.
+    """
     path = Path(configured) / _DEFAULT_NAME if configured.endswith("/") else Path(configured)
     return path if path.suffix else path.with_name(path.name + ".log")
 
 
 class LogFile:
-    """Appends lines. Begins a new file after `bytes_max` bytes or `seconds_max` seconds, 0 meaning never.
+    """A log file that is rotated after `bytes_max` bytes or `seconds_max` seconds; 0 disables either limit.
 
-    An old file gets the time of its end, in nanoseconds, into its name. `files_max` of them are kept: 0 means all,
-    a negative number none. `now` gives Unix seconds.
+    A rotated file has its rotation time, in nanoseconds, added to its name. `files_max` rotated files are retained: 0
+    keeps all, and a negative number keeps none. `now` returns Unix seconds.
     """
 
     def __init__(
         self, path: Path, bytes_max: int, seconds_max: float, files_max: int, now: Callable[[], float]
     ) -> None:
-        """Opens the file. Raises OSError."""
+        """Open the file. Raises OSError."""
         self.path = path
         self._bytes_max, self._seconds_max, self._files_max = bytes_max, seconds_max, files_max
         self._now = now
@@ -35,7 +38,7 @@ class LogFile:
         self._size = 0
         self._began = 0.0
         self.lines_lost = 0
-        """Lines that could not be written: the disk was full, or the folder is gone."""
+        """Lines that could not be written, for example because the disk was full or the directory was deleted."""
         self._open()
 
     def write(self, line: str) -> None:
@@ -51,7 +54,7 @@ class LogFile:
             self.lines_lost += 1
 
     def reopen(self) -> None:
-        """Open the path again: somebody else may have moved the file away."""
+        """Reopen the path, because the file may have been rotated externally."""
         self.close()
         try:
             self._open()
@@ -59,7 +62,7 @@ class LogFile:
             self.lines_lost += 1
 
     def close(self) -> None:
-        """Release the file. Idempotent."""
+        """Close the file. Idempotent."""
         if self._file >= 0:
             os.close(self._file)
             self._file = -1
@@ -78,7 +81,7 @@ class LogFile:
     def _rotate(self) -> None:
         self.close()
         stamp = int(self._now() * _NANOSECONDS)
-        with suppress(OSError):  # moved away, or the folder is not ours: then the log goes on under its name
+        with suppress(OSError):  # if the rename fails, keep logging under the same name
             self.path.rename(self.path.with_name(f"{self.path.stem}-{stamp}{self.path.suffix}"))
         self._open()
         with suppress(OSError):

@@ -1,7 +1,7 @@
-"""One log line, as text or as JSON. Pure.
+"""Formatting of a log line as text or JSON. No I/O.
 
-Lines never break: whatever a client put into a value stays inside its quotes. Exceptions are shown by type and by
-where they were raised, without their messages and without local variables: both may hold keys.
+Values are quoted and escaped, so client input cannot inject a line break. Exceptions are logged by type and location,
+without messages or local variables, because both may contain keys.
 """
 
 import json
@@ -19,7 +19,7 @@ _CAUSES_MAX: Final = 4
 
 _PLAIN: Final = re.compile(r"[A-Za-z0-9_./:+@%,*~\[\]{}<>()^$!?&;-]+\Z")
 _TOKEN: Final = re.compile(r"\b(hv[sbr]|[sbr])\.[A-Za-z0-9_-]{20,}")
-"""Vault's tokens, new and old. None belongs in a log; this is the last line of defence."""
+"""Vault tokens in the current and legacy formats. They must never be logged; redaction is the last line of defense."""
 
 LABELS: Final[Mapping[str, str]] = {
     "trace": "[TRACE]",
@@ -32,7 +32,7 @@ LABELS: Final[Mapping[str, str]] = {
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A message of the log. `at` is Unix seconds; `level` one of the five names."""
+    """A log message. `at` is in Unix seconds, and `level` is one of the five level names."""
 
     at: float
     level: str
@@ -42,7 +42,7 @@ class Entry:
 
 
 def standard_line(entry: Entry) -> str:
-    """`TIME [LEVEL] name: event: key=value`, with a line break."""
+    """Format an entry as `TIME [LEVEL] name: event: key=value`, followed by a newline."""
     moment = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     name = f" {_shown(entry.name)}:" if entry.name else ""
     event = _one_line(_text(entry.event))
@@ -51,7 +51,7 @@ def standard_line(entry: Entry) -> str:
 
 
 def json_line(entry: Entry) -> str:
-    """One JSON object with `@level`, `@message`, `@module` and `@timestamp`, with a line break."""
+    """Format an entry as a line of JSON with `@level`, `@message`, `@module` and `@timestamp`."""
     moment = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
     made: dict[str, Any] = {"@level": entry.level, "@message": _text(entry.event), "@timestamp": moment}
     if entry.name:
@@ -65,7 +65,7 @@ FORMATS: Final[Mapping[str, Callable[[Entry], str]]] = {"standard": standard_lin
 
 
 def exception_text(error: BaseException) -> str:
-    """Types and places of an exception and its causes: `KeyError at store.py:12 get < pipeline.py:40 handle`."""
+    """Format an exception chain by type and location: `KeyError at store.py:12 get < pipeline.py:40 handle`."""
     parts: list[str] = []
     seen: BaseException | None = error
     while seen is not None and len(parts) < _CAUSES_MAX:
@@ -84,7 +84,7 @@ def _places(traceback: TracebackType | None) -> str:
 
 
 def _text(value: Any) -> str:
-    """A value as text of bounded length, without anything that looks like a token. Bytes are counted, not shown."""
+    """Convert a value to a bounded string with tokens redacted. Bytes are replaced by their length."""
     if isinstance(value, BaseException):
         return exception_text(value)
     if isinstance(value, bytes | bytearray | memoryview):

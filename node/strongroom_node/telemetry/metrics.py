@@ -1,7 +1,7 @@
-"""The metrics of a node: where other parts count, and the text that scrapers read.
+"""The metrics registry of a node, and its output for scrapers.
 
-A part that counts asks for its series by the declared name, `metrics.counter("seal.encrypt").add()`, or hands over a
-function that reads what it has counted itself (`watched`, `readings`). `declared.py` lists all names.
+A component either gets a series by its declared name, as in `metrics.counter("seal.encrypt").add()`, or registers a
+function that reads its own counters (`watched`, `readings`). `declared.py` lists all names.
 """
 
 import json
@@ -34,27 +34,27 @@ _TTL_BUCKETS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class MetricsSettings:
-    """How metrics are named and kept; the stanza `telemetry`. Durations are seconds."""
+    """The naming and retention settings of the `telemetry` stanza. Durations are in seconds."""
 
     prefix: str = "vault"
     hostname: str = ""
-    """Part of the name of gauges; empty with `disable_hostname`."""
+    """Inserted into the names of gauges; empty with `disable_hostname`."""
     host_label: str = ""
-    """A label of everything instead; empty without `enable_hostname_label`."""
+    """The `host` label of every series; empty without `enable_hostname_label`."""
     allows_by_default: bool = True
     filters: tuple[str, ...] = ()
     series_max: int = 500
     prometheus_seconds: float = 86_400.0
-    """0 switches the Prometheus format off."""
+    """0 disables the Prometheus format."""
     usage_seconds: float = 600.0
-    """0 switches counting off."""
+    """0 disables the usage gauges."""
     lease_bucket_seconds: float = 3600.0
     lease_buckets: int = 168
 
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """A gauge's or counter's value at this moment. `name` is a declared one."""
+    """The current value of a gauge or counter. `name` must be declared."""
 
     name: str
     value: float
@@ -62,7 +62,7 @@ class Reading:
 
 
 class Metrics:
-    """All numbers of one node. `readings` are called at every scrape, so they must be quick."""
+    """All metrics of one node. The `readings` callbacks run on every scrape, so they must be fast."""
 
     def __init__(
         self,
@@ -72,16 +72,16 @@ class Metrics:
         cluster: Callable[[], str] = str,
         pids: Callable[[], list[int]] = lambda: [os.getpid()],
     ) -> None:
-        """`now` gives Unix seconds, `cluster` the name of the cluster, `pids` the processes of the node."""
+        """Set up the registry. `now` returns Unix seconds, `cluster` the cluster name and `pids` the node's PIDs."""
         self.settings = settings or MetricsSettings()
         self._now = now
         self._cluster = cluster
         self._pids = pids
         self.readings: list[Callable[[], Iterable[Reading]]] = []
         self.usage: list[Reading] = []
-        """Results of the last count of tokens, leases and entities, which takes long."""
+        """Cached results of the latest count of tokens, leases and entities, which is slow."""
         self.watched: list[tuple[str, WatchedCounter | WatchedSummary]] = []
-        """Series that are kept elsewhere, by declared name."""
+        """Series that other components maintain, with their declared names."""
         self._requests = Summary()
         self._logins = Summary()
         limit = self.settings.series_max
@@ -93,19 +93,19 @@ class Metrics:
     # --- counting
 
     def counter(self, name: str, **labels: str) -> Counter:
-        """The counter of a declared name with these labels; beyond `series_max` of them, one that is not shown."""
+        """Return the counter for a declared name and labels. Series beyond `series_max` are not exported."""
         return self._counters[name].get(_labels(name, labels)) or Counter()
 
     def summary(self, name: str, **labels: str) -> Summary:
-        """The summary of a declared name with these labels; beyond `series_max` of them, one that is not shown."""
+        """Return the summary for a declared name and labels. Series beyond `series_max` are not exported."""
         return self._summaries[name].get(_labels(name, labels)) or Summary()
 
     def gauge(self, name: str, value: float, **labels: str) -> None:
-        """Set a gauge. Where the value is at hand at any time, `readings` are better."""
+        """Set a gauge. Prefer `readings` for a value that can be read at any time."""
         self._gauges[name][_labels(name, labels)] = value
 
     def handled(self, request: Request, response: Response | None, seconds: float) -> None:
-        """Count a request that has ended; `response` is None if it failed."""
+        """Record a completed request. `response` is None if it failed."""
         mount = request.mount
         if mount is None:
             self.request(seconds, "", request.operation)
@@ -118,7 +118,7 @@ class Metrics:
             self.token_created(mount.type, mount.path, auth.lease_duration, auth.token_type)
 
     def request(self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False) -> None:
-        """Count a request and its time. `mount_path` is empty if no mount answered."""
+        """Record a request's duration. `mount_path` is empty if no mount handled it."""
         milliseconds = seconds * _MILLISECONDS
         (self._logins if is_login else self._requests).observe(milliseconds)
         if mount_path:
@@ -129,7 +129,7 @@ class Metrics:
 
     @property
     def answered(self) -> int:
-        """The number of requests so far, without logins."""
+        """Return the number of requests handled so far, excluding logins."""
         return self._requests.count
 
     def token_created(self, method: str, mount_path: str, ttl_seconds: float, token_type: str) -> None:
@@ -144,7 +144,7 @@ class Metrics:
         ).add()
 
     def seal_called(self, operation: str, seconds: float, is_failed: bool) -> None:
-        """Count a call of a seal, to `encrypt` or to `decrypt` a key."""
+        """Record a call to the seal to `encrypt` or `decrypt` a key."""
         self.counter(f"seal.{operation}").add()
         self.counter(f"seal.{operation}.error").add(float(is_failed))
         self.summary(f"seal.{operation}.time").observe(seconds * _MILLISECONDS)
@@ -163,7 +163,7 @@ class Metrics:
         self.summary("autosnapshots.rotate.duration", snapshot_config_name=name).observe(seconds * _MILLISECONDS)
 
     def tick(self) -> None:
-        """End an interval; every ten seconds."""
+        """Close the current interval. Called every ten seconds."""
         for summary in (self._requests, self._logins, *self._routes.kept.values()):
             summary.tick()
         for summaries in self._summaries.values():
@@ -176,7 +176,7 @@ class Metrics:
             watched.tick()
 
     def forget_routes(self, mount_paths: Iterable[str]) -> None:
-        """Drop the series of mounts that are not among these."""
+        """Drop the series of mounts that are not in `mount_paths`."""
         known = set(mount_paths)
 
         def is_gone(labels: Labels) -> bool:
@@ -191,7 +191,7 @@ class Metrics:
     # --- reading
 
     def families(self) -> list[Family]:
-        """All metrics that the settings allow, under their full names."""
+        """Return all metrics that pass the prefix filters, under their full names."""
         shown = []
         for family in self._all():
             name = f"{self.settings.prefix}.{family.name}" if self.settings.prefix else family.name
@@ -204,9 +204,9 @@ class Metrics:
         return shown
 
     def render(self, wanted: str, accept: str = "") -> Answer:
-        """The answer of `sys/metrics`: for the format `prometheus` its text, for none the JSON summary.
+        """Build the `sys/metrics` response: text if `wanted` is `prometheus`, or the JSON summary if it is empty.
 
-        `accept` is the header; a scraper that asks for OpenMetrics gets the text without naming a format.
+        `accept` is the Accept header. A scraper that accepts OpenMetrics gets the text without naming a format.
         """
         if not wanted and accept.startswith(_OPEN_METRICS):
             wanted = "prometheus"
@@ -229,7 +229,7 @@ class Metrics:
         declared = _BY_NAME["route.{operation}.{mount}"]
         seen: set[str] = set()
         for name, some in routes.items():
-            if flat_name(name) not in seen:  # two mounts may differ in a character that Prometheus lacks
+            if flat_name(name) not in seen:  # distinct mount paths may map to the same Prometheus name
                 seen.add(flat_name(name))
                 yield Family(name, "summary", declared.help, [_summary_point(some[0])])
         for name, summaries in self._summaries.items():
@@ -267,7 +267,7 @@ class Metrics:
         return Point(labels, point.value, point.count, point.quantiles, point.interval)
 
     def _allows(self, name: str) -> bool:
-        """The longest rule that fits decides."""
+        """Apply the prefix filters to a name. The longest matching prefix wins."""
         best, allowed = -1, self.settings.allows_by_default
         for rule in self.settings.filters:
             if len(rule) > best and name.startswith(rule[1:]):
@@ -276,17 +276,17 @@ class Metrics:
 
 
 def ttl_bucket(seconds: float) -> str:
-    """The label of a lifetime: the smallest of Vault's bounds that holds it."""
+    """Return the label of the smallest of Vault's TTL buckets that contains a TTL."""
     return next((name for bound, name in _TTL_BUCKETS if seconds <= bound), "+Inf")
 
 
 def own_hostname() -> str:
-    """The machine's name, empty if it has none."""
+    """Return the hostname, which may be empty."""
     return socket.gethostname()
 
 
 def _labels(name: str, given: dict[str, str]) -> Labels:
-    """The labels in order. A name or a label that is not declared is an error of the program."""
+    """Return the labels in sorted order. An undeclared metric or label is a bug and raises KeyError."""
     unknown = given.keys() - set(_BY_NAME[name].labels)
     if unknown:
         raise KeyError(f"{name} has no label {', '.join(sorted(unknown))}")

@@ -1,7 +1,7 @@
-"""Counted stacks as `go tool pprof` and its kin read them, and as text for people. Pure.
+"""Profiles in the format of `go tool pprof`, and as readable text. No I/O.
 
-Source: github.com/google/pprof, proto/profile.proto. Its few fields are written here: a library for protocol buffers
-would be a large dependency for one small use.
+The format is defined in github.com/google/pprof, proto/profile.proto. Its few fields are encoded by hand, because a
+protocol buffers library would be a large dependency for this one use.
 """
 
 import gzip
@@ -14,7 +14,7 @@ _BYTES: Final = 2
 
 
 class Place(NamedTuple):
-    """A function in a stack, and the line at which it is."""
+    """A stack frame: a function and its current line."""
 
     function: str
     file: str = ""
@@ -22,22 +22,22 @@ class Place(NamedTuple):
 
 
 Stack = tuple[Place, ...]
-"""The innermost function first."""
+"""Stack frames, innermost first."""
 
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """Values by stack. `kinds` has (name, unit) of each value; the last one counts."""
+    """Sample values by stack. `kinds` holds the name and unit of each value; the last is the primary one."""
 
     kinds: tuple[tuple[str, str], ...]
     stacks: Mapping[Stack, tuple[int, ...]]
     period: int = 0
-    """Units of the last kind between two samples; 0 if nothing was sampled."""
+    """The sampling period in the unit of the last kind; 0 if the profile is not sampled."""
     duration_nanoseconds: int = 0
 
 
 def as_text(profile: Profile) -> str:
-    """The stacks, those of the highest values first."""
+    """Format the stacks as text, highest values first."""
     lines = [" ".join(f"{name}/{unit}" for name, unit in profile.kinds)]
     for stack, values in sorted(profile.stacks.items(), key=lambda item: (item[1][::-1], item[0]), reverse=True):
         lines += ["", " ".join(map(str, values))]
@@ -46,7 +46,7 @@ def as_text(profile: Profile) -> str:
 
 
 def as_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
-    """The compressed message `Profile`. `at_nanoseconds` is Unix time."""
+    """Encode a gzip-compressed `Profile` message. `at_nanoseconds` is Unix time."""
     texts: dict[str, int] = {"": 0}
     functions: dict[tuple[str, str], int] = {}
     places: dict[Place, int] = {}

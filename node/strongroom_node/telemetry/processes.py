@@ -1,4 +1,4 @@
-"""Metrics of all processes of a node together, from `/proc`."""
+"""Process metrics from `/proc`, summed over all processes of a node."""
 
 import os
 import resource
@@ -11,11 +11,11 @@ if TYPE_CHECKING:
 
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _OF_ONE: Final = frozenset({"process_start_time_seconds", "process_max_fds"})
-"""Values that must not be added up over processes."""
+"""Metrics that must not be summed across processes."""
 
 
 def memory_bytes(pids: Iterable[int]) -> tuple[int, int]:
-    """Address space and resident memory; nothing of processes that have ended."""
+    """Return the total virtual and resident memory, skipping processes that have exited."""
     total = resident = 0
     for pid in pids:
         try:
@@ -28,9 +28,9 @@ def memory_bytes(pids: Iterable[int]) -> tuple[int, int]:
 
 
 def process_text(pids: Iterable[int]) -> str:
-    """`process_*` for Prometheus: CPU seconds, memory, open files. The first process is the one that has the others.
+    """Render the Prometheus `process_*` metrics: CPU seconds, memory and open files. The first PID is the parent.
 
-    Time of others that have ended stays in: a counter that shrinks would look like one that has begun anew.
+    The CPU time of exited children is included, because a decrease would look like a counter reset.
     """
     from prometheus_client import CollectorRegistry, generate_latest  # noqa: PLC0415 -- costs 40 ms
 

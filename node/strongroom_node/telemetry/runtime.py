@@ -13,25 +13,25 @@ from strongroom_node.telemetry.processes import memory_bytes
 
 
 class Runtime:
-    """Times the garbage collector from `start` to `stop`, and reads the rest when asked."""
+    """Runtime metrics. Garbage collection is timed between `start` and `stop`; the rest is read on demand."""
 
     def __init__(self, pids: Callable[[], list[int]] = lambda: [os.getpid()]) -> None:
-        """`pids` are the processes whose memory counts."""
+        """Set up the metrics. `pids` returns the processes whose memory is included."""
         self._pids = pids
         self._pause_ns = 0
         self._began = 0
 
     def start(self) -> None:
-        """Begin to time collections."""
+        """Start timing garbage collections."""
         gc.callbacks.append(self._on_collection)
 
     def stop(self) -> None:
-        """End it. Idempotent."""
+        """Stop timing garbage collections. Idempotent."""
         if self._on_collection in gc.callbacks:
             gc.callbacks.remove(self._on_collection)
 
     def readings(self) -> Iterable[Reading]:
-        """One reading each."""
+        """Yield the current value of each runtime metric."""
         runs = sum(generation["collections"] for generation in gc.get_stats())
         yield Reading("runtime.total_gc_runs", runs)
         yield Reading("runtime.total_gc_pause_ns", self._pause_ns)
@@ -50,5 +50,5 @@ class Runtime:
 def _tasks() -> set[asyncio.Task[Any]]:
     try:
         return asyncio.all_tasks()
-    except RuntimeError:  # no loop runs in this thread
+    except RuntimeError:  # this thread has no running loop
         return set()

@@ -1,6 +1,6 @@
-"""Looks at the running program: the stacks of its tasks and threads, its objects, and who uses the processor.
+"""Profilers for the running process: task and thread stacks, heap objects and CPU time.
 
-Only names of functions, files and types leave here, never a value.
+Profiles contain only the names of functions, files and types, never values.
 """
 
 import asyncio
@@ -17,27 +17,27 @@ from typing import Any, Final
 from strongroom_node.telemetry.pprof import Place, Profile, Stack
 
 PERIOD_SECONDS: Final = 0.01
-"""Between two looks, as in Go."""
+"""The sampling period, the same as in Go."""
 
 _DEPTH_MAX: Final = 128
 _TYPES_MAX: Final = 500
 
 
 def running_stacks() -> Profile:
-    """The stacks of all tasks of this loop, and of all threads."""
+    """Profile the stacks of all threads and of all tasks on this event loop."""
     found = Counter(_task_stack(task.get_coro()) for task in asyncio.all_tasks())
     found.update(_stack(frame) for frame in _frames().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in found.items()})
 
 
 def thread_stacks() -> Profile:
-    """The stacks of all threads."""
+    """Profile the stacks of all threads."""
     found = Counter(_stack(frame) for frame in _frames().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in found.items()})
 
 
 def objects() -> Profile:
-    """Objects that the garbage collector knows, by type; their sizes are without what they refer to."""
+    """Profile the objects that the garbage collector tracks, by type. Sizes are shallow."""
     counts: Counter[type[Any]] = Counter()
     sizes: Counter[type[Any]] = Counter()
     for each in gc.get_objects():
@@ -52,7 +52,7 @@ def objects() -> Profile:
 
 
 def processor_use(seconds: float, is_over: threading.Event) -> Profile:
-    """The stacks in which threads of this process used the processor. Blocks for so long, or until it is over."""
+    """Sample the CPU time of this process's threads by stack. Blocks for `seconds` or until `is_over` is set."""
     looks: Counter[Stack] = Counter()
     used: Counter[Stack] = Counter()
     before: dict[int, int] = {}
@@ -75,7 +75,7 @@ def processor_use(seconds: float, is_over: threading.Event) -> Profile:
 
 
 def _processor_time(thread: int) -> int:
-    """Nanoseconds that a thread has used; 0 if it has ended."""
+    """Return a thread's CPU time in nanoseconds, or 0 if it has exited."""
     try:
         return time.clock_gettime_ns(time.pthread_getcpuclockid(thread))
     except OSError:
@@ -83,7 +83,7 @@ def _processor_time(thread: int) -> int:
 
 
 def _frames() -> dict[int, FrameType]:
-    return sys._current_frames()  # noqa: SLF001  -- public but for its name, and the only way to see other threads
+    return sys._current_frames()  # noqa: SLF001  -- documented, and the only way to inspect other threads
 
 
 def _stack(frame: FrameType | None) -> Stack:
@@ -95,7 +95,7 @@ def _stack(frame: FrameType | None) -> Stack:
 
 
 def _task_stack(waiting: Coroutine[Any, Any, Any] | Any) -> Stack:
-    """What a task awaits, the innermost first."""
+    """Return the chain of coroutines that a task awaits, innermost first."""
     places: list[Place] = []
     while isinstance(waiting, CoroutineType) and len(places) < _DEPTH_MAX:
         frame = waiting.cr_frame

@@ -1,7 +1,7 @@
-"""Counters and summaries: cheap to change, evaluated only when somebody reads them.
+"""Counters and summaries that are cheap to update and evaluated lazily.
 
-An observation takes about 0.2 us: it adds to a sum and overwrites one place of a ring. Everything else, sorting
-included, is done by `tick` and by those who read.
+An observation takes about 0.2 us: it adds to a sum and overwrites one slot of a ring buffer. All other work, including
+sorting, happens in `tick` or on read.
 """
 
 import math
@@ -13,7 +13,10 @@ INTERVAL_SECONDS: Final = 10.0
 """The length of an interval, as in Vault."""
 
 RING: Final = 1024
-"""Observations kept for quantiles: the newest of the last two intervals. A power of two."""
+"""Size of the ring buffer for quantiles, which use the latest observations of the last two intervals.
+
+A power of two.
+"""
 
 _MASK: Final = RING - 1
 QUANTILES: Final = (0.5, 0.9, 0.99)
@@ -25,7 +28,7 @@ K = TypeVar("K", bound=Hashable)
 
 @dataclass(frozen=True, slots=True)
 class Interval:
-    """The observations of one interval. Beyond `RING` observations, `low`, `high` and `deviation` are of the newest."""
+    """Statistics of one interval. `low`, `high` and `deviation` cover only the latest `RING` observations."""
 
     count: int = 0
     total: float = 0.0
@@ -35,12 +38,12 @@ class Interval:
 
     @property
     def mean(self) -> float:
-        """The average, 0 without observations."""
+        """Return the mean, or 0 if there are no observations."""
         return self.total / self.count if self.count else 0.0
 
 
 class _Counted:
-    """The base of counters. `value` only goes up."""
+    """The base class of counters. `value` never decreases."""
 
     __slots__ = ("_last", "_mark", "_ticked")
 
@@ -52,19 +55,19 @@ class _Counted:
         self._ticked = False
 
     def tick(self) -> None:
-        """End an interval."""
+        """Close the current interval."""
         self._last, self._mark, self._ticked = self.value - self._mark, self.value, True
 
     @property
     def interval(self) -> Interval:
-        """The last whole interval; the running one if it is the first."""
+        """Return the last complete interval, or the current one before the first tick."""
         gained = self._last if self._ticked else self.value
         each = 1.0 if gained else 0.0
         return Interval(round(gained), gained, each, each)
 
 
 class Counter(_Counted):
-    """Counts here."""
+    """A counter that holds its own value."""
 
     __slots__ = ("value",)
 
@@ -73,12 +76,12 @@ class Counter(_Counted):
         self.value = 0.0
 
     def add(self, amount: float = 1.0) -> None:
-        """Count."""
+        """Increment the counter."""
         self.value += amount
 
 
 class WatchedCounter(_Counted):
-    """A number that is counted elsewhere, and only goes up there."""
+    """A counter that reads a monotonic value maintained by another component."""
 
     __slots__ = ("_read",)
 
@@ -87,13 +90,13 @@ class WatchedCounter(_Counted):
         self._read = read
 
     @property
-    def value(self) -> float:  # type: ignore[override]  # nobody sets it
-        """The number."""
+    def value(self) -> float:  # type: ignore[override]  # read-only
+        """Return the current value."""
         return self._read()
 
 
 class _Spread:
-    """The base of summaries. `count` and `total` only go up; `_newest` gives the newest of `RING` observations."""
+    """The base class of summaries. `count` and `total` never decrease; the latest `RING` observations are retained."""
 
     __slots__ = ("_before", "_last", "_mark", "_mark_total")
 
@@ -109,17 +112,17 @@ class _Spread:
         return [0.0] * min(count, RING)
 
     def tick(self) -> None:
-        """End an interval."""
+        """Close the current interval."""
         self._last = self._interval()
         self._before, self._mark, self._mark_total = self._mark, self.count, self.total
 
     @property
     def interval(self) -> Interval:
-        """The last whole interval; the running one if it is the first."""
+        """Return the last complete interval, or the current one before the first tick."""
         return self._interval() if self._last is None else self._last
 
     def quantiles(self) -> list[float]:
-        """Values at `QUANTILES` over the newest observations of the last two intervals; NaN without any."""
+        """Return the `QUANTILES` of the latest observations of the last two intervals, or NaN if there are none."""
         values = sorted(self._newest(self.count - self._before))
         if not values:
             return [math.nan] * len(QUANTILES)
@@ -158,18 +161,18 @@ class Summary(_Spread):
 
 
 class Observed(Protocol):
-    """Observations that another part keeps."""
+    """Observations that another component maintains."""
 
     count: int
     total: float
 
     def newest(self, count: int) -> list[float]:
-        """The newest ones, at most so many."""
+        """Return up to `count` of the latest observations."""
         ...
 
 
 class WatchedSummary(_Spread):
-    """Observations that are made elsewhere; each is shown times `scale`."""
+    """A summary of another component's observations, each multiplied by `scale`."""
 
     __slots__ = ("_observed", "_scale")
 
@@ -179,13 +182,13 @@ class WatchedSummary(_Spread):
         self._scale = scale
 
     @property
-    def count(self) -> int:  # type: ignore[override]  # nobody sets it
-        """The number of observations."""
+    def count(self) -> int:  # type: ignore[override]  # read-only
+        """Return the number of observations."""
         return self._observed.count
 
     @property
-    def total(self) -> float:  # type: ignore[override]  # nobody sets it
-        """The sum of the observations."""
+    def total(self) -> float:  # type: ignore[override]  # read-only
+        """Return the scaled sum of the observations."""
         return self._observed.total * self._scale
 
     def _newest(self, count: int) -> list[float]:
@@ -193,7 +196,7 @@ class WatchedSummary(_Spread):
 
 
 class Many(Generic[K, S]):
-    """One series for each key, at most `limit`; what comes after that is not kept, and said so by `refused`."""
+    """One series per key, up to `limit` series. `refused` counts the lookups of keys beyond the limit."""
 
     __slots__ = ("_limit", "_make", "kept", "refused")
 
@@ -203,7 +206,7 @@ class Many(Generic[K, S]):
         self.refused = 0
 
     def get(self, key: K) -> S | None:
-        """The key's series, made if there is room."""
+        """Return the series for a key, creating it if necessary. Return None if that would exceed the limit."""
         found = self.kept.get(key)
         if found is None:
             if len(self.kept) >= self._limit:
@@ -213,6 +216,6 @@ class Many(Generic[K, S]):
         return found
 
     def forget(self, is_gone: Callable[[K], bool]) -> None:
-        """Drop the series of some keys, which makes room for others."""
+        """Delete the series whose keys satisfy `is_gone`, which frees capacity for others."""
         for key in [key for key in self.kept if is_gone(key)]:
             del self.kept[key]

@@ -1,7 +1,7 @@
-"""Counts that need a walk over everything: tokens, leases, entities, and leases that wait for an outside system.
+"""Usage gauges that need a full scan: tokens, leases, entities, and leases that wait for an external system.
 
-A million leases take some seconds of work, so nobody counts while a scrape waits: a task walks in pages, and leaves
-what it found for the next scrapes.
+Scanning a million leases takes seconds, so it never happens during a scrape. A background task scans page by page and
+caches the results.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ _log = structlog.get_logger("telemetry")
 
 
 def cheap_readings(core: "Core") -> Iterable[Reading]:
-    """What can be said at once. While sealed that is little."""
+    """Yield the readings that need no scan. Only a few are available while the node is sealed."""
     is_sealed = core.parts.barrier.is_sealed
     yield Reading("core.unsealed", 0.0 if is_sealed else 1.0)
     yield Reading("core.active", 1.0 if core.is_active else 0.0)
@@ -44,7 +44,7 @@ def cheap_readings(core: "Core") -> Iterable[Reading]:
     try:
         status = core.parts.barrier.keyring.status()
         mounts = core.parts.mounts.all()
-    except StorageError:  # it was sealed in between
+    except StorageError:  # the node was sealed meanwhile
         return
     yield Reading("barrier.estimated_encryptions", status.encryptions, (("term", str(status.term)),))
     tally = Tally((mount.local, mount.is_auth) for mount in mounts.values())
@@ -57,7 +57,7 @@ def cheap_readings(core: "Core") -> Iterable[Reading]:
 
 
 def _connections(parts: "Parts") -> Iterator[Reading]:
-    """How outside systems are, as far as they were asked."""
+    """Yield the status of each external system that has been contacted."""
     for found in parts.connections.configured(parts.router):
         if found.system.state != "unused":
             yield Reading("connections.up", 0.0 if found.system.state in {"away", "refused"} else 1.0, _labels(found))
@@ -68,15 +68,15 @@ def _labels(found: "Configured") -> Labels:
 
 
 class Usage:
-    """The task that ends intervals and counts from time to time."""
+    """The background task that closes metric intervals and periodically refreshes the usage gauges."""
 
     def __init__(self, core: "Core", metrics: Metrics) -> None:
-        """Nothing runs yet."""
+        """Set up the task without starting it."""
         self._core = core
         self._metrics = metrics
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Close intervals and schedule usage scans until canceled."""
         period = self._metrics.settings.usage_seconds
         due = 0.0
         async with asyncio.TaskGroup() as group:
@@ -91,7 +91,7 @@ class Usage:
                 self._forget_unmounted()
 
     async def count(self) -> None:
-        """Count once. What was known stays if the barrier closes meanwhile."""
+        """Refresh the usage gauges. The previous values remain if the barrier is sealed meanwhile."""
         try:
             self._metrics.usage = [reading async for reading in self._counted()]
         except StorageError as error:
@@ -120,29 +120,29 @@ class Usage:
         try:
             if not self._core.parts.barrier.is_sealed:
                 self._metrics.forget_routes(self._core.parts.mounts.all())
-        except StorageError:  # sealed in between: the next time will do
+        except StorageError:  # sealed meanwhile; retry at the next interval
             return
 
 
 class LeaseEnds:
-    """How many leases end in which stretch of the time ahead."""
+    """A histogram of leases by expiry time."""
 
     def __init__(self, now: Callable[[], float], bucket_seconds: float, buckets: int) -> None:
-        """Of `buckets` stretches of `bucket_seconds`; what ends later is not counted."""
+        """Use `buckets` buckets of `bucket_seconds` each. Leases that expire later are not counted."""
         self._bucket = max(bucket_seconds, 1.0)
         self._first = int(now() // self._bucket)
         self._buckets = buckets
         self._found: Tally[int] = Tally()
 
     def add(self, due_keys: Iterable[str]) -> None:
-        """Keys of the index of what is due: sixteen hexadecimal digits of milliseconds come first."""
+        """Count keys of the expiry index, each of which starts with Unix milliseconds as 16 hexadecimal digits."""
         for key in due_keys:
             number = max(int(int(key[:_DUE_DIGITS], 16) / 1000 // self._bucket), self._first)
             if number < self._first + self._buckets:
                 self._found[number] += 1
 
     def readings(self) -> Iterator[Reading]:
-        """One for each stretch in which something ends."""
+        """Yield one reading per non-empty bucket."""
         for number, count in sorted(self._found.items()):
             moment = datetime.fromtimestamp((number + 1) * self._bucket, UTC)
             label = moment.strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
