@@ -96,9 +96,7 @@ def credentials_of(address: SplitResult) -> str:
 def _select_proxy(settings: Settings, url: SplitResult) -> SplitResult | None:
     text: str | None = settings.proxy
     if not text:
-        if not any(
-            os.environ.get(name) for name in (f"{url.scheme}_select_proxy", f"{url.scheme}_select_proxy".upper())
-        ):
+        if not any(os.environ.get(name) for name in (f"{url.scheme}_proxy", f"{url.scheme}_proxy".upper())):
             return None
         from urllib.request import getproxies_environment  # noqa: PLC0415  -- slow to import; proxies are rare
 
