@@ -95,8 +95,8 @@ class ACL:
             return _ROOT
         permission = self._own_exact.get(path) or self._exact.get(path)
         if self._denials or path[-1:] == "/" or path[:1] == "/":
-            permission = self._find(operation, path)
-        elif permission is None and (entry := self._wild(path)) is not None:
+            permission = self._find_permission(operation, path)
+        elif permission is None and (entry := self._match_wildcard(path)) is not None:
             permission = entry[1]
         if permission is None:
             return _HELP if operation is Operation.HELP else _REFUSED
@@ -107,25 +107,25 @@ class ACL:
             return _HELP
         return permission.check(operation, _NO_DATA if data is None else data, wrap_ttl, has_wrap, fields)
 
-    def _find(self, operation: Operation, path: str) -> Permission | None:
+    def _find_permission(self, operation: Operation, path: str) -> Permission | None:
         """Return the deciding permission, taking leading and trailing slashes and open denials into account."""
         path = path.lstrip("/")
-        entry = self._entry(path)
+        entry = self._match_rule(path)
         if operation in LISTS and path.endswith("/"):
-            entry = _closer(entry, self._entry(path[:-1]))
+            entry = _choose_list_rule(entry, self._match_rule(path[:-1]))
         return None if entry is None else entry[1]
 
-    def _entry(self, path: str) -> Entry | None:
+    def _match_rule(self, path: str) -> Entry | None:
         """Return the rule that matches the path as given, with its priority."""
         exact = self._own_exact.get(path) or self._exact.get(path)
-        entry = self._wild(path) if exact is None else (EXACT, exact)
+        entry = self._match_wildcard(path) if exact is None else (EXACT, exact)
         for denial in self._denials:
             priority = denial.priority(path)
             if priority is not None and (entry is None or priority >= entry[0]):
                 entry = priority, _DENIED
         return entry
 
-    def _wild(self, path: str) -> Entry | None:
+    def _match_wildcard(self, path: str) -> Entry | None:
         shared = self._shared.wild(path)
         own = None if self._own_wild is None else self._own_wild.wild(path)
         return own if own is not None and (shared is None or own[0] >= shared[0]) else shared
@@ -134,7 +134,7 @@ class ACL:
         """Return the sorted capabilities on a path as sys/capabilities does: `["root"]`, `["deny"]` or names."""
         if self.is_root:
             return ["root"]
-        permission = self._find(Operation.LIST, path)
+        permission = self._find_permission(Operation.LIST, path)
         return list(capability_names(0 if permission is None else permission.bits))
 
     def has_mount_access(self, prefix: str) -> bool:
@@ -142,7 +142,7 @@ class ACL:
         if self.is_root or self.capabilities(prefix) != ["deny"]:
             return True
         # An exact rule on the mount path applies only to that path, not to the paths below it.
-        wild = self._wild(prefix)
+        wild = self._match_wildcard(prefix)
         if wild is not None and wild[1].grants:
             return True
         return self._shared.grants_below(prefix) or self._own.grants_below(prefix)
@@ -155,7 +155,7 @@ class ACL:
         return {"root": False, "exact_paths": exact | own_exact, "glob_paths": globs | own_globs}
 
 
-def _closer(slashed: Entry | None, bare: Entry | None) -> Entry | None:
+def _choose_list_rule(slashed: Entry | None, bare: Entry | None) -> Entry | None:
     """Choose the rule that decides a LIST: the one for the path with its trailing slash, or the one without."""
     if slashed is None or bare is None:
         return slashed or bare
@@ -181,7 +181,7 @@ class Bundle:
         self.generation = generation
         self.policies = policies
         self.is_root = [policy.name for policy in policies] == [ROOT_POLICY]
-        self.templated = tuple(placed for placed in _placed(policies) if placed[2].is_templated)
+        self.templated = tuple(placed for placed in _iter_rules(policies) if placed[2].is_templated)
         self._shared: RuleTable | None = None
 
     def compiled(self, identity: IdentityContext | None, now: float) -> ACL:
@@ -190,7 +190,7 @@ class Bundle:
             return ROOT
         shared = self._shared
         if shared is None or (shared.expires and now >= shared.expires):
-            plain = (placed for placed in _placed(self.policies) if not placed[2].is_templated)
+            plain = (placed for placed in _iter_rules(self.policies) if not placed[2].is_templated)
             shared = self._shared = RuleTable(plain, now)
         if not self.templated:
             return ACL(shared)
@@ -204,5 +204,5 @@ def compile_policies(policies: Iterable[Policy], now: float = 0.0, identity: Ide
     return Bundle(tuple(policies)).compiled(identity, now)
 
 
-def _placed(policies: Iterable[Policy]) -> Iterable[Placed]:
+def _iter_rules(policies: Iterable[Policy]) -> Iterable[Placed]:
     return ((policy.name, rule.path, rule) for policy in policies for rule in policy.rules)

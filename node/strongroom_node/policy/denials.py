@@ -24,7 +24,7 @@ class OpenDenial:
         self.expires = expires
         self._is_prefix = pattern.endswith("*")
         self._parts = pattern.removesuffix("*").split("/")
-        form = "/".join(map(_form, self._parts))
+        form = "/".join(map(_build_segment_regex, self._parts))
         self._expression = re.compile(f"({form}){'.*' if self._is_prefix else ''}", re.DOTALL)
 
     def priority(self, path: str) -> Priority | None:
@@ -43,7 +43,7 @@ class OpenDenial:
         return first, not self._is_prefix, -count, len(encoded), encoded
 
 
-def _form(part: str) -> str:
+def _build_segment_regex(part: str) -> str:
     """Build the regular expression for one segment.
 
     An atomic group matches the text between two holes at its first occurrence. Backtracking would find no further

@@ -31,12 +31,12 @@ def are_permitted(
         return False
     if not data:
         return True
-    if denied and ("*" in denied or _any_denied(data, denied, fields)):
+    if denied and ("*" in denied or _is_any_denied(data, denied, fields)):
         return False
-    return not allowed or _all_allowed(data, allowed, fields)
+    return not allowed or _are_all_allowed(data, allowed, fields)
 
 
-def _any_denied(data: Mapping[str, Any], denied: ParameterValues, fields: Fields) -> bool:
+def _is_any_denied(data: Mapping[str, Any], denied: ParameterValues, fields: Fields) -> bool:
     for name, value in data.items():
         values = denied.get(name.lower())
         if values is not None and (not values or any(_is_denied(value, one, fields.get(name)) for one in values)):
@@ -44,7 +44,7 @@ def _any_denied(data: Mapping[str, Any], denied: ParameterValues, fields: Fields
     return False
 
 
-def _all_allowed(data: Mapping[str, Any], allowed: ParameterValues, fields: Fields) -> bool:
+def _are_all_allowed(data: Mapping[str, Any], allowed: ParameterValues, fields: Fields) -> bool:
     others_too = "*" in allowed
     for name, value in data.items():
         values = allowed.get(name.lower())
@@ -58,20 +58,24 @@ def _all_allowed(data: Mapping[str, Any], allowed: ParameterValues, fields: Fiel
 
 def _is_denied(value: Any, pattern: Any, field: Field | None) -> bool:
     """Return whether a value matches or may be equivalent to a denied one, ignoring case and list order."""
-    if _is_same(value, pattern):
+    if _is_match(value, pattern):
         return True
-    read = _UNREADABLE if field is None else _read(field, value)
+    read = _UNREADABLE if field is None else _parse_value(field, value)
     if field is None or read is _UNREADABLE:
         return False
-    wanted = _read(field, pattern)
+    wanted = _parse_value(field, pattern)
     if isinstance(read, list):
-        texts = [_folded(item) for item in read]
-        if isinstance(pattern, str) and any(_glob_matches(_folded(pattern), text) for text in texts):
+        texts = [_fold_case(item) for item in read]
+        if isinstance(pattern, str) and any(_is_glob_match(_fold_case(pattern), text) for text in texts):
             return True
-        return isinstance(wanted, list) and bool(texts) and sorted(texts) == sorted(map(_folded, wanted))
-    if isinstance(pattern, str) and not isinstance(read, dict) and _glob_matches(_folded(pattern), _folded(read)):
+        return isinstance(wanted, list) and bool(texts) and sorted(texts) == sorted(map(_fold_case, wanted))
+    if (
+        isinstance(pattern, str)
+        and not isinstance(read, dict)
+        and _is_glob_match(_fold_case(pattern), _fold_case(read))
+    ):
         return True
-    return _is_same(read, wanted)
+    return _is_match(read, wanted)
 
 
 def _is_allowed(value: Any, pattern: Any, field: Field | None) -> bool:
@@ -81,16 +85,16 @@ def _is_allowed(value: Any, pattern: Any, field: Field | None) -> bool:
     single string.
     """
     if field is None:
-        return _is_same(value, pattern)
-    read = _read(field, value)
-    if read is not _UNREADABLE and _is_same(read, _read(field, pattern)):
+        return _is_match(value, pattern)
+    read = _parse_value(field, value)
+    if read is not _UNREADABLE and _is_match(read, _parse_value(field, pattern)):
         return True
     if isinstance(read, list) and isinstance(pattern, str) and "," not in pattern:
-        return bool(read) and all(isinstance(item, str) and _glob_matches(pattern, item) for item in read)
-    return _is_same(value, pattern)
+        return bool(read) and all(isinstance(item, str) and _is_glob_match(pattern, item) for item in read)
+    return _is_match(value, pattern)
 
 
-def _read(field: Field, value: Any) -> Any:
+def _parse_value(field: Field, value: Any) -> Any:
     try:
         field.check_size(value)
         return _UNREADABLE if value is None else field.meaning(value)
@@ -98,18 +102,18 @@ def _read(field: Field, value: Any) -> Any:
         return _UNREADABLE
 
 
-def _folded(value: Any) -> str:
+def _fold_case(value: Any) -> str:
     """Convert a value to a case-folded string without surrounding whitespace."""
     return (value if isinstance(value, str) else str(value)).strip().casefold()
 
 
-def _is_same(value: Any, pattern: Any) -> bool:
+def _is_match(value: Any, pattern: Any) -> bool:
     """Return whether a value matches a policy value, which may be a glob.
 
     Vault also compares Go types, so numbers never match there and an allowed number is always denied.
     """
     if isinstance(pattern, str) and isinstance(value, str):
-        return _glob_matches(pattern, value)
+        return _is_glob_match(pattern, value)
     return _is_equal(value, pattern)
 
 
@@ -124,7 +128,7 @@ def _is_equal(value: Any, pattern: Any) -> bool:
     return bool(pattern == value)
 
 
-def _glob_matches(pattern: str, value: str) -> bool:
+def _is_glob_match(pattern: str, value: str) -> bool:
     """Match a pattern in which a leading or trailing `*` is a wildcard. A lone `*` is literal."""
     if len(pattern) < 2:
         return pattern == value

@@ -59,13 +59,13 @@ def parse_policy(name: str, text: str) -> Policy:
     try:
         tree = hcl.parse(text)
         _check_keys(tree, _TOP_KEYS)
-        _string(tree.find("name"), "name")
+        _parse_string(tree.find("name"), "name")
         rules: list[PathRule] = []
         warnings: list[str] = []
-        for path, body in _path_blocks(tree):
+        for path, body in _iter_path_blocks(tree):
             names = {item.name for item in body.items}
-            rules.append(_rule(path, body, names))
-            warnings += [f"path {_quoted(path)}: {key} has no effect" for key in _WITHOUT_EFFECT if key in names]
+            rules.append(_parse_rule(path, body, names))
+            warnings += [f"path {_quote_string(path)}: {key} has no effect" for key in _WITHOUT_EFFECT if key in names]
         return Policy(name, tuple(rules), text, tuple(warnings))
     except hcl.HCLError as error:
         raise PolicyInvalid(f"{error}{error.hint}") from None
@@ -79,14 +79,14 @@ def errors_occurred(reasons: Sequence[str]) -> str:
     return head + "".join(f"\n\t* {reason}" for reason in reasons) + "\n\n"
 
 
-def _quoted(text: str) -> str:
+def _quote_string(text: str) -> str:
     """Quote a string, escaping quotes and line breaks."""
     return json.dumps(text, ensure_ascii=False)
 
 
 def _check_keys(tree: hcl.ObjectValue, known: frozenset[str], prefix: str = "") -> None:
     reasons = [
-        f"{prefix}invalid key {_quoted(item.name)} on line {item.assign_line}"
+        f"{prefix}invalid key {_quote_string(item.name)} on line {item.assign_line}"
         for item in tree.items
         if item.name not in known
     ]
@@ -94,7 +94,7 @@ def _check_keys(tree: hcl.ObjectValue, known: frozenset[str], prefix: str = "") 
         raise _Fault(errors_occurred(reasons))
 
 
-def _path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectValue]]:
+def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectValue]]:
     for item in tree.named("path"):
         value = item.value
         if isinstance(value, hcl.ObjectValue):
@@ -105,57 +105,57 @@ def _path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectValue]]
         yield block.labels[0] if block.labels else "path", block.body
 
 
-def _rule(written: str, body: hcl.ObjectValue, names: set[str]) -> PathRule:
+def _parse_rule(written: str, body: hcl.ObjectValue, names: set[str]) -> PathRule:
     try:
         check_template(written)
     except TemplateInvalid as error:
         raise _Fault(f"failed to validate policy templating: {error}") from None
     if not names <= _PATH_KEYS:
-        _check_keys(body, _PATH_KEYS, f"path {_quoted(written)}: ")
+        _check_keys(body, _PATH_KEYS, f"path {_quote_string(written)}: ")
     path = written.removeprefix("/")
     if "+*" in path:
-        raise _Fault(f"path {_quoted(path)}: invalid use of wildcards ('+*' is forbidden)")
+        raise _Fault(f"path {_quote_string(path)}: invalid use of wildcards ('+*' is forbidden)")
     try:
-        bits = _capabilities(body)
+        bits = _parse_capabilities(body)
         if names <= _USUAL_KEYS:
             return PathRule(path, bits)
         if bits & capability.DENY:
-            return PathRule(path, capability.DENY, expires=_expiration(body))
+            return PathRule(path, capability.DENY, expires=_parse_expiration(body))
         rule = PathRule(
             path,
             bits,
-            allowed=_parameters(body, "allowed_parameters"),
-            denied=_parameters(body, "denied_parameters"),
-            required=tuple(_strings(body, "required_parameters")),
-            min_wrapping_ttl=_ttl(body, "min_wrapping_ttl"),
-            max_wrapping_ttl=_ttl(body, "max_wrapping_ttl"),
-            page_limit=_page_limit(body),
-            expires=_expiration(body),
+            allowed=_parse_parameters(body, "allowed_parameters"),
+            denied=_parse_parameters(body, "denied_parameters"),
+            required=tuple(_parse_strings(body, "required_parameters")),
+            min_wrapping_ttl=_parse_ttl(body, "min_wrapping_ttl"),
+            max_wrapping_ttl=_parse_ttl(body, "max_wrapping_ttl"),
+            page_limit=_parse_page_limit(body),
+            expires=_parse_expiration(body),
         )
     except _Fault as error:
-        raise _Fault(f"path {_quoted(written)}: {error}") from None
+        raise _Fault(f"path {_quote_string(written)}: {error}") from None
     if 0 < rule.max_wrapping_ttl < rule.min_wrapping_ttl:
         raise _Fault("max_wrapping_ttl cannot be less than min_wrapping_ttl")
     return rule
 
 
-def _capabilities(body: hcl.ObjectValue) -> int:
+def _parse_capabilities(body: hcl.ObjectValue) -> int:
     bits = 0
-    old = _string(body.find("policy"), "policy")
+    old = _parse_string(body.find("policy"), "policy")
     if old:
         if old not in capability.OLD_POLICIES:
-            raise _Fault(f"invalid policy {_quoted(old)}")
+            raise _Fault(f"invalid policy {_quote_string(old)}")
         bits = capability.OLD_POLICIES[old]
-    for name in _strings(body, "capabilities"):
+    for name in _parse_strings(body, "capabilities"):
         if name == "deny" or bits & capability.DENY:
             return capability.DENY
         if name not in capability.BITS:
-            raise _Fault(f"invalid capability {_quoted(name)}")
+            raise _Fault(f"invalid capability {_quote_string(name)}")
         bits |= capability.BITS[name]
     return bits
 
 
-def _string(value: hcl.Value | None, name: str) -> str:
+def _parse_string(value: hcl.Value | None, name: str) -> str:
     if value is None:
         return ""
     if not isinstance(value, hcl.Literal) or value.kind in (hcl.Kind.BOOL, hcl.Kind.NULL):
@@ -163,15 +163,15 @@ def _string(value: hcl.Value | None, name: str) -> str:
     return value.text
 
 
-def _strings(body: hcl.ObjectValue, name: str) -> Iterator[str]:
+def _parse_strings(body: hcl.ObjectValue, name: str) -> Iterator[str]:
     for item in body.named(name):
         if not isinstance(item.value, hcl.ListValue):
             raise _Fault(f"At {item.value.position}: {name} must be a list of strings")
         for part in item.value.items:
-            yield _string(part, f"each of {name}")
+            yield _parse_string(part, f"each of {name}")
 
 
-def _parameters(body: hcl.ObjectValue, name: str) -> dict[str, tuple[Any, ...]]:
+def _parse_parameters(body: hcl.ObjectValue, name: str) -> dict[str, tuple[Any, ...]]:
     found: dict[str, list[Any]] = {}
     for item in body.named(name):
         if not isinstance(item.value, hcl.ObjectValue):
@@ -183,12 +183,12 @@ def _parameters(body: hcl.ObjectValue, name: str) -> dict[str, tuple[Any, ...]]:
     return {name: tuple(values) for name, values in found.items()}
 
 
-def _ttl(body: hcl.ObjectValue, name: str) -> float:
+def _parse_ttl(body: hcl.ObjectValue, name: str) -> float:
     value = body.find(name)
     if value is None:
         return 0.0
     try:
-        seconds = parse_duration(_string(value, name))
+        seconds = parse_duration(_parse_string(value, name))
     except DurationInvalid as error:
         raise _Fault(f"error parsing {name}: {error}") from None
     if seconds < 0:
@@ -196,17 +196,17 @@ def _ttl(body: hcl.ObjectValue, name: str) -> float:
     return seconds
 
 
-def _page_limit(body: hcl.ObjectValue) -> int:
-    text = _string(body.find("pagination_limit"), "pagination_limit")
+def _parse_page_limit(body: hcl.ObjectValue) -> int:
+    text = _parse_string(body.find("pagination_limit"), "pagination_limit")
     try:
         return max(0, int(text or "0"))
     except ValueError:
         raise _Fault(f'strconv.ParseInt: parsing "{text}": invalid syntax') from None
 
 
-def _expiration(body: hcl.ObjectValue) -> float:
+def _parse_expiration(body: hcl.ObjectValue) -> float:
     """Parse `expiration` (RFC 3339 or Unix seconds) into Unix seconds; return 0 if it is not set."""
-    text = _string(body.find("expiration"), "expiration")
+    text = _parse_string(body.find("expiration"), "expiration")
     if not text:
         return 0.0
     try:

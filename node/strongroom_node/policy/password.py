@@ -52,10 +52,10 @@ def parse_password_policy(text: str) -> PasswordPolicy:
     """Parse a password policy in HCL or JSON, optionally base64-encoded. Raises PasswordPolicyInvalid."""
     try:
         tree = hcl.parse(decode_text(text))
-        policy = PasswordPolicy(_whole(tree, "length"), tuple(_rules(tree)))
+        policy = PasswordPolicy(_parse_integer(tree, "length"), tuple(_parse_rules(tree)))
     except hcl.HCLError as error:
         raise PasswordPolicyInvalid(f"invalid password policy: {error}{error.hint}") from None
-    reasons = list(_faults(policy))
+    reasons = list(_find_errors(policy))
     if reasons:
         raise PasswordPolicyInvalid("invalid password policy: " + errors_occurred(reasons))
     if not LENGTH_MIN <= policy.length <= LENGTH_MAX:
@@ -63,7 +63,7 @@ def parse_password_policy(text: str) -> PasswordPolicy:
     return policy
 
 
-def _faults(policy: PasswordPolicy) -> Iterator[str]:
+def _find_errors(policy: PasswordPolicy) -> Iterator[str]:
     if policy.length <= 0:
         yield "length must be > 0"
     least = sum(rule.count_min for rule in policy.rules)
@@ -77,7 +77,7 @@ def _faults(policy: PasswordPolicy) -> Iterator[str]:
         yield f"charset has more than {CHARSET_MAX} characters"
 
 
-def _rules(tree: hcl.ObjectValue) -> Iterator[CharsetRule]:
+def _parse_rules(tree: hcl.ObjectValue) -> Iterator[CharsetRule]:
     for item in tree.named("rule"):
         if isinstance(item.value, hcl.Literal):
             raise hcl.HCLError(item.value.position, 'a rule is a block: rule "charset" { ... }')
@@ -89,10 +89,10 @@ def _rules(tree: hcl.ObjectValue) -> Iterator[CharsetRule]:
         charset = block.body.find("charset")
         if charset is not None and not (isinstance(charset, hcl.Literal) and isinstance(charset.value, str)):
             raise hcl.HCLError(charset.position, "'charset' must be a string")
-        yield CharsetRule("" if charset is None else charset.text, max(0, _whole(block.body, "min-chars")))
+        yield CharsetRule("" if charset is None else charset.text, max(0, _parse_integer(block.body, "min-chars")))
 
 
-def _whole(tree: hcl.ObjectValue, name: str) -> int:
+def _parse_integer(tree: hcl.ObjectValue, name: str) -> int:
     value = tree.find(name)
     if value is None:
         return 0
@@ -116,20 +116,20 @@ class PasswordGenerator:
         """
         charset = policy.charset
         for _ in range(_TRIES):
-            made = self._draw(charset, policy.length)
-            if _meets(made, policy):
+            made = self._draw_characters(charset, policy.length)
+            if _is_compliant(made, policy):
                 return "".join(made)
-        made = [char for rule in policy.rules for char in self._draw(rule.charset, rule.count_min)]
-        made += self._draw(charset, policy.length - len(made))
+        made = [char for rule in policy.rules for char in self._draw_characters(rule.charset, rule.count_min)]
+        made += self._draw_characters(charset, policy.length - len(made))
         for last in range(len(made) - 1, 0, -1):
-            (other,) = self._below(last + 1, 1)
+            (other,) = self._draw_integers(last + 1, 1)
             made[last], made[other] = made[other], made[last]
         return "".join(made)
 
-    def _draw(self, charset: str, count: int) -> list[str]:
-        return [charset[number] for number in self._below(len(charset), count)]
+    def _draw_characters(self, charset: str, count: int) -> list[str]:
+        return [charset[number] for number in self._draw_integers(len(charset), count)]
 
-    def _below(self, bound: int, count: int) -> list[int]:
+    def _draw_integers(self, bound: int, count: int) -> list[int]:
         """Return `count` uniformly distributed integers from 0 to `bound` - 1.
 
         Values in the incomplete last multiple of `bound` are discarded to avoid modulo bias toward the first characters
@@ -145,5 +145,5 @@ class PasswordGenerator:
         return found
 
 
-def _meets(made: list[str], policy: PasswordPolicy) -> bool:
+def _is_compliant(made: list[str], policy: PasswordPolicy) -> bool:
     return all(sum(char in rule.charset for char in made) >= rule.count_min for rule in policy.rules if rule.count_min)

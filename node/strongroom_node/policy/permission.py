@@ -69,7 +69,7 @@ class Permission:
         if self.bits & capability.DENY:
             return
         if rule.capabilities & capability.DENY:
-            self._deny()
+            self._deny_all()
             return
         self.bits |= rule.capabilities
         for bit in capability.BITS.values():
@@ -78,11 +78,11 @@ class Permission:
         _merge_parameters(self.allowed, rule.allowed)
         _merge_parameters(self.denied, rule.denied)
         self.required.update(dict.fromkeys(rule.required))
-        self.min_wrapping_ttl = _lower(self.min_wrapping_ttl, rule.min_wrapping_ttl)
-        self.max_wrapping_ttl = _lower(self.max_wrapping_ttl, rule.max_wrapping_ttl)
-        self.page_limit = int(_lower(self.page_limit, rule.page_limit))
+        self.min_wrapping_ttl = _choose_lower_limit(self.min_wrapping_ttl, rule.min_wrapping_ttl)
+        self.max_wrapping_ttl = _choose_lower_limit(self.max_wrapping_ttl, rule.max_wrapping_ttl)
+        self.page_limit = int(_choose_lower_limit(self.page_limit, rule.page_limit))
 
-    def _deny(self) -> None:
+    def _deny_all(self) -> None:
         self.bits = capability.DENY
         self.allowed, self.denied, self.required, self.grants = {}, {}, {}, {}
         self.min_wrapping_ttl = self.max_wrapping_ttl = 0.0
@@ -95,7 +95,7 @@ class Permission:
             return bool(self.page_limit)
         return operation in _CHECKED_PARAMETERS and bool(self.allowed or self.denied or self.required)
 
-    def _decision(self, operation: Operation, *, allowed: bool) -> Decision:
+    def _build_decision(self, operation: Operation, *, allowed: bool) -> Decision:
         return Decision(
             allowed,
             sudo=bool(self.bits & capability.SUDO),
@@ -109,22 +109,22 @@ class Permission:
     ) -> Decision:
         """Authorize an operation. The decision is cached in `decisions` if it depends only on the operation."""
         if not self.bits & capability.NEEDED[operation]:
-            return self.decisions.setdefault(operation, self._decision(operation, allowed=False))
+            return self.decisions.setdefault(operation, self._build_decision(operation, allowed=False))
         if not self._is_constrained(operation):
-            return self.decisions.setdefault(operation, self._decision(operation, allowed=True))
-        allowed = self._permits_wrapping(wrap_ttl, has_wrap)
+            return self.decisions.setdefault(operation, self._build_decision(operation, allowed=True))
+        allowed = self._is_wrapping_permitted(wrap_ttl, has_wrap)
         if allowed and operation in _CHECKED_PARAMETERS:
             allowed = parameters.are_permitted(data, self.allowed, self.denied, self.required, fields)
         elif allowed and operation in _PAGED:
-            allowed = self._permits_page(data)
-        return self._decision(operation, allowed=allowed)
+            allowed = self._is_page_permitted(data)
+        return self._build_decision(operation, allowed=allowed)
 
-    def _permits_wrapping(self, wrap_ttl: float, has_wrap: bool) -> bool:
+    def _is_wrapping_permitted(self, wrap_ttl: float, has_wrap: bool) -> bool:
         if self.max_wrapping_ttl and (not has_wrap or wrap_ttl > self.max_wrapping_ttl):
             return False
         return not (self.min_wrapping_ttl and (not has_wrap or wrap_ttl < self.min_wrapping_ttl))
 
-    def _permits_page(self, data: dict[str, Any]) -> bool:
+    def _is_page_permitted(self, data: dict[str, Any]) -> bool:
         """Check `limit` against the page limit. If omitted and not required, the response is truncated instead."""
         if not self.page_limit:
             return True
@@ -152,7 +152,7 @@ class Permission:
         return made
 
 
-def _lower(mine: float, other: float) -> float:
+def _choose_lower_limit(mine: float, other: float) -> float:
     """Return the lower of two limits, where 0 means no limit."""
     return min(mine, other) if mine and other else mine or other
 

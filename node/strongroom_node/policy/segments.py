@@ -48,13 +48,13 @@ class SegmentRules:
     def __init__(self, rules: Mapping[str, Permission]) -> None:
         self._root = _Node()
         for pattern, permission in rules.items():
-            self._add(pattern, permission)
+            self._add_rule(pattern, permission)
 
     def __bool__(self) -> bool:
         """Return whether there are any rules."""
         return bool(self._root.next) or self._root.any is not None
 
-    def _add(self, pattern: str, permission: Permission) -> None:
+    def _add_rule(self, pattern: str, permission: Permission) -> None:
         is_prefix = pattern.endswith("*")
         parts = (pattern[:-1] if is_prefix else pattern).split("/")
         encoded = "/".join(parts).encode()
@@ -83,11 +83,11 @@ class SegmentRules:
         nodes = [root]
         for part in path.split("/"):
             found += [entry for node in nodes if node.tails for entry in node.ending(part)]
-            nodes = _after(nodes, part)
+            nodes = _follow_segment(nodes, part)
             if not nodes:
                 break
         found += [node.here for node in nodes if node.here is not None]
-        return max(found, key=_priority, default=None)
+        return max(found, key=_get_priority, default=None)
 
     def reaches_below(self, prefix: str) -> bool:
         """Return whether any rule permits something below a mount path, given with its trailing slash."""
@@ -95,15 +95,15 @@ class SegmentRules:
         for part in prefix.rstrip("/").split("/"):
             if any(entry[1].grants for node in nodes if node.tails for entry in node.ending(part)):
                 return True
-            nodes = _after(nodes, part)
+            nodes = _follow_segment(nodes, part)
         return any(node.grants for node in nodes)
 
 
-def _after(nodes: list[_Node], part: str) -> list[_Node]:
+def _follow_segment(nodes: list[_Node], part: str) -> list[_Node]:
     """Return the child nodes that match the next segment."""
     named = [node.next[part] for node in nodes if part in node.next]
     return named + [node.any for node in nodes if node.any is not None]
 
 
-def _priority(entry: Entry) -> Priority:
+def _get_priority(entry: Entry) -> Priority:
     return entry[0]

@@ -90,7 +90,7 @@ class PolicyStore:
     async def ensure_defaults(self) -> None:
         """Write the default policy if it was never written, so that a later version does not change it."""
         if self._view.get("default") is None:
-            await self._put("default", DEFAULT_TEXT)
+            await self._put_policy("default", DEFAULT_TEXT)
 
     def names(self) -> list[str]:
         """Return the sorted policy names followed by `root`, omitting internal policies."""
@@ -105,7 +105,7 @@ class PolicyStore:
         name = name.lower()
         if name in IMMUTABLE:
             return _BUILTIN[name]
-        return self._view.get_checked(name, _decode) or _BUILTIN.get(name)
+        return self._view.get_checked(name, _decode_policy) or _BUILTIN.get(name)
 
     async def write(self, name: str, text: str) -> Policy:
         """Create or replace a policy, given in HCL, JSON or base64. Raises BadRequest."""
@@ -114,17 +114,17 @@ class PolicyStore:
         name = name.lower()
         text = decode_text(text)
         try:
-            policy = await _aside(len(text), parse_policy, name, text)
+            policy = await _offload_if_large(len(text), parse_policy, name, text)
         except PolicyInvalid as error:
             raise BadRequest(str(error)) from None
         if not name:
             raise BadRequest("policy name missing")
         if name in IMMUTABLE:
             raise BadRequest(f'cannot update "{name}" policy')
-        await self._put(name, text)
+        await self._put_policy(name, text)
         return policy
 
-    async def _put(self, name: str, text: str) -> None:
+    async def _put_policy(self, name: str, text: str) -> None:
         with self._view.transaction() as tx:
             tx.put(name, pack({"name": name, "text": text, "modified": int(self._now())}))
         await tx.commit()
@@ -148,7 +148,7 @@ class PolicyStore:
         The ACL is cached until the policies change or, with templates, the identity changes. If `at_once` is false,
         raises PolicyUnread instead of compiling large policies inline.
         """
-        bundle = self._bundle(names, at_once=at_once)
+        bundle = self._load_bundle(names, at_once=at_once)
         if not bundle.templated:
             identity = None
         key = (names, "" if identity is None else identity.id)
@@ -160,7 +160,7 @@ class PolicyStore:
         if not at_once:
             _require_short(bundle.policies)
         acl = bundle.compiled(identity, self._now())
-        _keep(self._compiled, key, (bundle, identity, acl), COMPILED_MAX)
+        _put_in_cache(self._compiled, key, (bundle, identity, acl), COMPILED_MAX)
         return acl
 
     async def read_ahead(self, names: tuple[str, ...], identity: IdentityContext | None = None) -> None:
@@ -171,34 +171,34 @@ class PolicyStore:
             except PolicyUnread:
                 generation, found, known = (
                     self._barrier.generation("policy"),
-                    self._found(names),
+                    self._load_policies(names),
                     self._bundles.get(names),
                 )
-                bundle, acl = await asyncio.to_thread(_compile, found, generation, known, identity, self._now())
-                _keep(self._bundles, names, bundle, BUNDLES_MAX)
+                bundle, acl = await asyncio.to_thread(_compile_bundle, found, generation, known, identity, self._now())
+                _put_in_cache(self._bundles, names, bundle, BUNDLES_MAX)
                 identity = identity if bundle.templated else None
                 key = (names, "" if identity is None else identity.id)
-                _keep(self._compiled, key, (bundle, identity, acl), COMPILED_MAX)
+                _put_in_cache(self._compiled, key, (bundle, identity, acl), COMPILED_MAX)
 
-    def _bundle(self, names: tuple[str, ...], *, at_once: bool) -> Bundle:
+    def _load_bundle(self, names: tuple[str, ...], *, at_once: bool) -> Bundle:
         generation = self._barrier.generation("policy")
         bundle = self._bundles.get(names)
         if bundle is not None and bundle.generation == generation:
             return bundle
-        found = self._found(names)
-        if bundle is not None and _are_same(bundle, found):
+        found = self._load_policies(names)
+        if bundle is not None and _is_bundle_current(bundle, found):
             bundle.generation = generation
             return bundle
         if not at_once:
             _require_short(found)
         bundle = Bundle(tuple(stored.parsed() for stored in found), generation)
-        _keep(self._bundles, names, bundle, BUNDLES_MAX)
+        _put_in_cache(self._bundles, names, bundle, BUNDLES_MAX)
         return bundle
 
-    def _found(self, names: tuple[str, ...]) -> list[StoredPolicy]:
-        return [stored for name in dict.fromkeys(names) if (stored := self._granting(name)) is not None]
+    def _load_policies(self, names: tuple[str, ...]) -> list[StoredPolicy]:
+        return [stored for name in dict.fromkeys(names) if (stored := self._load_policy(name)) is not None]
 
-    def _granting(self, name: str) -> StoredPolicy | None:
+    def _load_policy(self, name: str) -> StoredPolicy | None:
         """Return a policy that a token names. A name that storage rejects is treated as an unknown policy."""
         try:
             return self.read(name)
@@ -250,13 +250,13 @@ class PolicyStore:
         return self._generator.generate(found[1])
 
 
-def _decode(record: bytes) -> StoredPolicy:
+def _decode_policy(record: bytes) -> StoredPolicy:
     """Decode a stored policy without parsing it. An invalid policy fails on use, so its deny rules are never lost."""
     fields: dict[str, Any] = unpack(record)
     return StoredPolicy(fields["name"], fields["text"])
 
 
-async def _aside(size: int, work: Callable[..., T], *args: Any) -> T:
+async def _offload_if_large(size: int, work: Callable[..., T], *args: Any) -> T:
     """Run `work` inline, or on a thread if its input of `size` characters is large."""
     return work(*args) if size <= INLINE_CHARACTERS_MAX else await asyncio.to_thread(work, *args)
 
@@ -266,11 +266,11 @@ def _require_short(policies: Iterable[Policy | StoredPolicy]) -> None:
         raise PolicyUnread
 
 
-def _compile(
+def _compile_bundle(
     found: list[StoredPolicy], generation: int, known: Bundle | None, identity: IdentityContext | None, now: float
 ) -> tuple[Bundle, ACL]:
     """Compile stored policies, reusing the bundle `known` if they are unchanged."""
-    if known is None or not _are_same(known, found):
+    if known is None or not _is_bundle_current(known, found):
         known = Bundle(tuple(stored.parsed() for stored in found), generation)
     return known, known.compiled(identity if known.templated else None, now)
 
@@ -280,13 +280,13 @@ def _decode_password(record: bytes) -> tuple[str, PasswordPolicy]:
     return text, parse_password_policy(text)
 
 
-def _are_same(bundle: Bundle, found: list[StoredPolicy]) -> bool:
+def _is_bundle_current(bundle: Bundle, found: list[StoredPolicy]) -> bool:
     """Compare policies by identity: the view returns the same object while a record is unchanged."""
     mine = bundle.policies
     return len(mine) == len(found) and all(one is other.known for one, other in zip(mine, found, strict=True))
 
 
-def _keep(table: dict[Any, Any], key: Any, value: Any, size_max: int) -> None:
+def _put_in_cache(table: dict[Any, Any], key: Any, value: Any, size_max: int) -> None:
     """Insert into a bounded cache, evicting the oldest entries first."""
     table.pop(key, None)
     while len(table) >= size_max:

@@ -60,8 +60,8 @@ class RuleTable:
                 self.exact[path] = permission
         self._exact_paths = sorted(self.exact)
         self._prefixes = sorted(prefixes)
-        self._entries = [_prefix_entry(path, prefixes[path]) for path in self._prefixes]
-        self._chain = _enclosing(self._prefixes)
+        self._entries = [_build_prefix_entry(path, prefixes[path]) for path in self._prefixes]
+        self._chain = _find_parent_prefixes(self._prefixes)
         self._segments = SegmentRules(segments) if segments else None
 
     def spelled(self, spelling: Spelling, known: "RuleTable | None" = None) -> "RuleTable":
@@ -94,10 +94,10 @@ class RuleTable:
 
     def grants_below(self, prefix: str) -> bool:
         """Return whether any rule permits something below a mount path, given with its trailing slash."""
-        if any(self.exact[path].grants for path in _starting_with(self._exact_paths, prefix)):
+        if any(self.exact[path].grants for path in _select_by_prefix(self._exact_paths, prefix)):
             return True
         start = bisect_left(self._prefixes, prefix)
-        below = len(_starting_with(self._prefixes, prefix))
+        below = len(_select_by_prefix(self._prefixes, prefix))
         if any(permission.grants for _, permission in self._entries[start : start + below]):
             return True
         return self._segments is not None and self._segments.reaches_below(prefix)
@@ -111,12 +111,12 @@ class RuleTable:
         )
 
 
-def _prefix_entry(path: str, permission: Permission) -> Entry:
+def _build_prefix_entry(path: str, permission: Permission) -> Entry:
     encoded = path.encode()
     return (len(encoded), False, 0, len(encoded), encoded), permission
 
 
-def _enclosing(ordered: list[str]) -> list[int]:
+def _find_parent_prefixes(ordered: list[str]) -> list[int]:
     """Return, for each entry of a sorted list, the index of the longest other entry that is its prefix, or -1."""
     chain: list[int] = []
     open_: list[int] = []
@@ -128,7 +128,7 @@ def _enclosing(ordered: list[str]) -> list[int]:
     return chain
 
 
-def _starting_with(ordered: list[str], prefix: str) -> list[str]:
+def _select_by_prefix(ordered: list[str], prefix: str) -> list[str]:
     start = bisect_left(ordered, prefix)
     end = bisect_right(ordered, prefix, lo=start, key=lambda path: path[: len(prefix)])
     return ordered[start:end]

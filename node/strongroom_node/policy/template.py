@@ -62,7 +62,7 @@ def fill_text(text: str, identity: IdentityContext | None, refused: str = "") ->
     made = [first]
     for piece in rest:
         selector, _, literal = piece.partition("}}")
-        value = "" if identity is None else _select(selector.strip(), identity)
+        value = "" if identity is None else _resolve_selector(selector.strip(), identity)
         if not value or any(mark in value for mark in refused):
             return None
         made += (value, literal)
@@ -82,34 +82,34 @@ def fill_rules(
     for policy, text, rule in rules:
         if (path := fill_text(text, identity, PATH_MARKS)) is not None:
             filled.append((policy, path, rule))
-        elif rule.capabilities & capability.DENY and (pattern := _with_holes(text, identity)) is not None:
+        elif rule.capabilities & capability.DENY and (pattern := _fill_with_holes(text, identity)) is not None:
             denials.append(OpenDenial(pattern, rule.expires))
     return filled, tuple(denials)
 
 
-def _with_holes(path: str, identity: IdentityContext | None) -> str | None:
+def _fill_with_holes(path: str, identity: IdentityContext | None) -> str | None:
     """Fill in a path, with `HOLE` for each value that has a special path character. Return None if one is missing."""
     first, *rest = path.split("{{")
     made = [first]
     for piece in rest:
         selector, _, literal = piece.partition("}}")
-        value = "" if identity is None else _select(selector.strip(), identity)
+        value = "" if identity is None else _resolve_selector(selector.strip(), identity)
         if not value:
             return None
         made += (HOLE if any(mark in value for mark in PATH_MARKS) else value, literal)
     return "".join(made)
 
 
-def _select(selector: str, identity: IdentityContext) -> str:
+def _resolve_selector(selector: str, identity: IdentityContext) -> str:
     """Return the value that a selector names, or an empty string."""
     if selector.startswith("identity.entity."):
-        return _of_entity(selector.removeprefix("identity.entity."), identity)
+        return _resolve_entity_selector(selector.removeprefix("identity.entity."), identity)
     if selector.startswith("identity.groups."):
-        return _of_group(selector.removeprefix("identity.groups."), identity.groups)
+        return _resolve_group_selector(selector.removeprefix("identity.groups."), identity.groups)
     return ""
 
 
-def _of_entity(selector: str, identity: IdentityContext) -> str:
+def _resolve_entity_selector(selector: str, identity: IdentityContext) -> str:
     if selector == "id":
         return identity.id
     if selector == "name":
@@ -120,11 +120,11 @@ def _of_entity(selector: str, identity: IdentityContext) -> str:
     if kind == "aliases":
         accessor, _, what = rest.partition(".")
         alias = next((alias for alias in identity.aliases if alias.mount_accessor == accessor), None)
-        return "" if alias is None else _of_alias(what, alias)
+        return "" if alias is None else _resolve_alias_selector(what, alias)
     return ""
 
 
-def _of_alias(selector: str, alias: AliasContext) -> str:
+def _resolve_alias_selector(selector: str, alias: AliasContext) -> str:
     if selector == "id":
         return alias.id
     if selector == "name":
@@ -135,7 +135,7 @@ def _of_alias(selector: str, alias: AliasContext) -> str:
     return alias.custom_metadata.get(key, "") if kind == "custom_metadata" else ""
 
 
-def _of_group(selector: str, groups: tuple[GroupContext, ...]) -> str:
+def _resolve_group_selector(selector: str, groups: tuple[GroupContext, ...]) -> str:
     kind, _, rest = selector.partition(".")
     wanted, _, what = rest.partition(".")
     if kind not in ("ids", "names"):
