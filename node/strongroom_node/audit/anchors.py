@@ -61,7 +61,7 @@ class Anchors:
         """Return the anchors of a chain, oldest first."""
         if not _CHAIN.fullmatch(chain):
             return []
-        found = (self._view.get_checked(f"{chain}/{day}", _decode) for day in self._view.list_page(chain))
+        found = (self._view.get_checked(f"{chain}/{day}", _decode_anchor) for day in self._view.list_page(chain))
         return [anchor for anchor in found if anchor is not None]
 
     async def heard(self, node: str, payload: bytes) -> None:
@@ -74,16 +74,16 @@ class Anchors:
 
     async def note(self, node: str, told: Sequence[Told]) -> None:
         """Store a node's latest links. Raises BadRequest if they are malformed, or StorageError."""
-        if len(told) > 2 * DEVICES_MAX or not all(map(_is_sound, told)):
+        if len(told) > 2 * DEVICES_MAX or not all(map(_is_well_formed, told)):
             raise BadRequest("links of audit chains have a wrong shape")
         with self._view.transaction() as tx:
             for each in told:
-                self._put(tx, node, each)
+                self._put_anchor(tx, node, each)
         await tx.commit()
 
-    def _put(self, tx: Transaction, node: str, told: Told) -> None:
+    def _put_anchor(self, tx: Transaction, node: str, told: Told) -> None:
         days = tx.list_page(told.chain)
-        newest = tx.get_checked(f"{told.chain}/{days[-1]}", _decode) if days else None
+        newest = tx.get_checked(f"{told.chain}/{days[-1]}", _decode_anchor) if days else None
         if newest is not None and told.number <= newest.number:
             if told.number < newest.number or told.hash != newest.hash:
                 _log.error("audit records are missing on a node", node=node, device=told.device, known=newest.number,
@@ -97,9 +97,9 @@ class Anchors:
             tx.delete(f"{told.chain}/{day}")
 
 
-def _is_sound(told: Told) -> bool:
+def _is_well_formed(told: Told) -> bool:
     return bool(_CHAIN.fullmatch(told.chain) and _HASH.fullmatch(told.hash)) and 0 < told.number < 1 << 63
 
 
-def _decode(packed: bytes) -> Anchor:
+def _decode_anchor(packed: bytes) -> Anchor:
     return msgspec.msgpack.decode(packed, type=Anchor)

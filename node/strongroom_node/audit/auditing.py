@@ -80,7 +80,7 @@ class Auditing:
             self.spool = Spool(Path(tempfile.gettempdir(), f"strongroom-audit-{random_bytes(8).hex()}"), volatile=True)
         else:
             self.spool = Spool(folder / "audit")
-        self.writer = SpoolWriter(self.spool, self._written)
+        self.writer = SpoolWriter(self.spool, self._wake_feeders)
         self.broker = AuditBroker(self.table, self.writer, headers, now)
         self._feeders: dict[str, tuple[Feeder, asyncio.Task[None]]] = {}
         self._taken_up: Mapping[str, Device] = {}
@@ -100,12 +100,12 @@ class Auditing:
     def begin(self) -> None:
         """Start delivering to the enabled devices once the barrier is unsealed."""
         if self._looking is None:
-            self._looking = asyncio.get_running_loop().create_task(self._look_after(), name="audit")
+            self._looking = asyncio.get_running_loop().create_task(self._run_maintenance(), name="audit")
 
     async def seal(self) -> None:
         """Send the latest links and drop the cached salts before the barrier is sealed."""
         with suppress(TimeoutError, StorageError, RequestError):
-            self._links = self._newest_links()
+            self._links = self._collect_latest_links()
             async with asyncio.timeout(LOOK_SECONDS):
                 await self._send_links()
         self.broker.forget()
@@ -144,7 +144,7 @@ class Auditing:
         sink = make_sink(device.type, options, rules.folders)
         require_free(device.path, self.table.all())
         if not flag(options, "skip_test"):
-            await asyncio.to_thread(_try, sink)
+            await asyncio.to_thread(_probe_sink, sink)
         await self.table.add(device)
         self._changed.set()
         _log.info("audit device enabled", device=device.path, type=device.type)
@@ -167,33 +167,33 @@ class Auditing:
 
     # --- background work
 
-    def _written(self) -> None:
+    def _wake_feeders(self) -> None:
         """Wake the feeders, because new records are durable."""
         for feeder, _ in self._feeders.values():
             feeder.wake()
         if not self._barrier.is_sealed and self.table.all() is not self._taken_up:
             self._changed.set()
 
-    async def _look_after(self) -> None:
+    async def _run_maintenance(self) -> None:
         while True:
             self._changed.clear()
             try:
                 if self.spool.is_full:
                     self.spool.look()
                 if not self._barrier.is_sealed:
-                    self._take_up(self.table.all())
+                    self._reconcile_feeders(self.table.all())
                     if monotonic() >= self._anchored_at + ANCHOR_SECONDS:
                         self._anchored_at = monotonic()
                         await self._send_links()
                     # Sent on a later iteration, by which time a healthy device has these records.
-                    self._links = self._newest_links()
+                    self._links = self._collect_latest_links()
             except (StorageError, RequestError, OSError) as error:
                 _log.warning("audit is not looked after", error=type(error).__name__, reason=str(error)[:200])
             with suppress(TimeoutError):
                 async with asyncio.timeout(LOOK_SECONDS):
                     await self._changed.wait()
 
-    def _take_up(self, devices: Mapping[str, Device]) -> None:
+    def _reconcile_feeders(self, devices: Mapping[str, Device]) -> None:
         """Start feeders for newly enabled devices, restart failed ones, and stop those of disabled devices."""
         wanted = {device.uuid: device for device in devices.values()}
         for uuid in self._feeders.keys() - wanted.keys():
@@ -209,18 +209,18 @@ class Auditing:
                 known[0].close(is_gone=False)
                 known = None
             if known is None:
-                self._feed(device)
+                self._start_feeder(device)
         self._taken_up = devices
-        self._release()
+        self._trim_spool()
 
-    def _feed(self, device: Device) -> None:
+    def _start_feeder(self, device: Device) -> None:
         self.spool.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         feeder = Feeder(device, lambda: make_sink(device.type, device.options, self.rules.folders), self.spool,
-                        self._release)  # fmt: skip
+                        self._trim_spool)  # fmt: skip
         task = asyncio.get_running_loop().create_task(feeder.run(), name=f"audit device {device.path}")
         self._feeders[device.uuid] = feeder, task
 
-    def _release(self) -> None:
+    def _trim_spool(self) -> None:
         """Delete the spool segments that every device has received."""
         if not self._barrier.is_sealed and self.table.all() is not self._taken_up:
             return  # a newly enabled device may still need them
@@ -230,7 +230,7 @@ class Auditing:
         except OSError as error:
             _log.warning("delivered audit records are not deleted", reason=str(error)[:200])
 
-    def _newest_links(self) -> list[Told]:
+    def _collect_latest_links(self) -> list[Told]:
         heads = self.spool.heads
         paths = {device.uuid: device.path for device in self.table.all().values()}
         return [Told(head.id, paths[uuid], *head.link) for uuid, head in heads.items() if uuid in paths]
@@ -248,7 +248,7 @@ def new_device(path: str, kind: str, description: str, options: dict[str, str], 
                   salt=new_salt())  # fmt: skip
 
 
-def _try(sink: Sink) -> None:
+def _probe_sink(sink: Sink) -> None:
     """Test that a sink can be opened. Raises BadRequest if it cannot."""
     try:
         sink.open()

@@ -83,7 +83,7 @@ class AuditBroker:
     @property
     def is_enabled(self) -> bool:
         """Return whether any audit device is enabled."""
-        return bool(self._current())
+        return bool(self._load_makers())
 
     def concerns(self, request: Request) -> bool:
         """Return whether the response to a request must be audited."""
@@ -98,11 +98,11 @@ class AuditBroker:
 
         Call this right after `is_enabled` returned true. Raises NotRecorded if the entry cannot be stored.
         """
-        trace = request.audited = _Trace(self._makers, self._time_now())
-        ticket = trace.ticket = self._queue(trace, request)
+        trace = request.audited = _Trace(self._makers, self._get_timestamp())
+        ticket = trace.ticket = self._queue_entries(trace, request)
         if acts:
             try:
-                await _kept(trace, ticket)
+                await _wait_until_durable(trace, ticket)
             except RecordLost as lost:
                 self.requests_lost += 1
                 raise NotRecorded(NOTHING_DONE) from lost
@@ -113,32 +113,32 @@ class AuditBroker:
         Raises NotRecorded if this entry or the request entry cannot be stored.
         """
         trace: _Trace | None = request.audited
-        if error is not None and (isinstance(error, NotRecorded) or (trace is None and _is_of_no_interest(error))):
+        if error is not None and (isinstance(error, NotRecorded) or (trace is None and _is_exempt_from_audit(error))):
             return
-        now, text = self._time_now(), "" if error is None else _error_text(error)
+        now, text = self._get_timestamp(), "" if error is None else _format_error(error)
         if trace is None:  # the request was rejected before it was audited
-            trace = _Trace(self._current(), now, text)
+            trace = _Trace(self._load_makers(), now, text)
         trace.answer = now, text, response
-        ticket = self._queue(trace, request)
+        ticket = self._queue_entries(trace, request)
         try:
-            await _kept(trace, ticket)
+            await _wait_until_durable(trace, ticket)
         except RecordLost as lost:
             self.responses_lost += 1
             raise NotRecorded(WITHHELD) from lost
 
     # --- batching: building the entries of one event loop iteration together halves their cost
 
-    def _time_now(self) -> str:
+    def _get_timestamp(self) -> str:
         """Return the RFC 3339 timestamp, which all entries of a batch share."""
         if self._ticket is None:
             self._time = format_micros(micros(self._now()))
         return self._time
 
-    def _queue(self, trace: _Trace, request: Request) -> Ticket:
+    def _queue_entries(self, trace: _Trace, request: Request) -> Ticket:
         """Queue a request's pending entries. The ticket resolves when they are durable, or fails with RecordLost."""
         if self._ticket is not None and trace.ticket is self._ticket:
             return self._ticket  # the request is still queued, so both entries are written together
-        if _is_of_devices(request) and request.is_allowed:
+        if _is_device_request(request) and request.is_allowed:
             # An operator must be able to disable a failed device even when the spool is full.
             self._write_queued()
             records: list[tuple[str, bytes]] = []
@@ -168,8 +168,8 @@ class AuditBroker:
     def _add_entries(self, records: list[tuple[str, bytes]], trace: _Trace, request: Request) -> None:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""
         answer = trace.answer
-        if answer is not None and _is_of_devices(request):
-            trace.makers = {**trace.makers, **self._current()}
+        if answer is not None and _is_device_request(request):
+            trace.makers = {**trace.makers, **self._load_makers()}
         for device, maker in trace.makers.items():
             shared = trace.shared.get(device)
             if shared is None:
@@ -182,9 +182,9 @@ class AuditBroker:
     def hash(self, path: str, text: str) -> str | None:
         """Return the HMAC of a string as the device at `path` records it, or None if there is no such device."""
         device = self._table.all().get(path)
-        return None if device is None else self._current()[device.uuid].hasher.text(text)
+        return None if device is None else self._load_makers()[device.uuid].hasher.text(text)
 
-    def _current(self) -> dict[str, EntryMaker]:
+    def _load_makers(self) -> dict[str, EntryMaker]:
         """Return the entry makers by device ID. There are none while the barrier is sealed."""
         barrier = self._table.barrier
         epoch = barrier.backend.epoch
@@ -196,22 +196,22 @@ class AuditBroker:
             return {}
         if devices is not self._devices:
             known = self._makers
-            self._makers = {each.uuid: known.get(each.uuid) or _maker(each) for each in devices.values()}
+            self._makers = {each.uuid: known.get(each.uuid) or _create_maker(each) for each in devices.values()}
             self._devices = devices
         self._epoch = epoch
         return self._makers
 
 
-def _maker(device: Device) -> EntryMaker:
+def _create_maker(device: Device) -> EntryMaker:
     return EntryMaker(Hasher(device.salt), style_of(device.options))
 
 
-def _is_of_devices(request: Request) -> bool:
+def _is_device_request(request: Request) -> bool:
     """Return whether the request lists, enables or disables devices, which requires sudo."""
     return request.path.startswith(_DEVICES) and request.path[len(_DEVICES) :][:1] in {"", "/"}
 
 
-async def _kept(trace: _Trace, ticket: Ticket) -> None:
+async def _wait_until_durable(trace: _Trace, ticket: Ticket) -> None:
     """Wait until a request's entries are durable, up to those of `ticket`. Raises RecordLost."""
     if trace.ticket is not None and trace.ticket is not ticket:
         await trace.ticket
@@ -220,12 +220,12 @@ async def _kept(trace: _Trace, ticket: Ticket) -> None:
         raise RecordLost("an entry could not be made")
 
 
-def _is_of_no_interest(error: BaseException) -> bool:
+def _is_exempt_from_audit(error: BaseException) -> bool:
     """Return whether an error needs no entry here: the active node audits the request, or it was rate-limited."""
     return isinstance(error, NotActive) or (isinstance(error, TooManyRequests) and not error.is_recorded)
 
 
-def _error_text(error: BaseException) -> str:
+def _format_error(error: BaseException) -> str:
     """Format an error for an entry. Messages contain no secrets; an unexpected exception shows only its type."""
     if isinstance(error, RequestError):
         return "; ".join(map(str, error.messages))

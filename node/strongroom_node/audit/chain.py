@@ -121,7 +121,7 @@ def verify(
                 known[record.chain] = known_of(record.chain)
             run = runs.get(record.chain)
             word = known[record.chain].get(record.link.number)
-            faults += [Fault(at, what) for what in _faults_of(text, record, run, word)]
+            faults += [Fault(at, what) for what in _find_faults(text, record, run, word)]
             first, proved = (record.link.number, 0) if run is None else (run.first, run.proved)
             runs[record.chain] = Run(first, record.link, proved if word is None else record.link.number)
         if len(faults) >= FAULTS_MAX:
@@ -131,12 +131,12 @@ def verify(
         if not newest:
             faults.append(Fault(0, f"the cluster knows no chain {chain}, unless it began within the last seconds"))
         elif run.last.number < newest and not is_archive:
-            missing = _missing(run.last.number + 1, newest, f" of chain {chain}")
+            missing = _describe_gap(run.last.number + 1, newest, f" of chain {chain}")
             faults.append(Fault(0, f"{missing} at the end: cut off, or the device lags"))
     return Report(count, runs, faults if count else [*faults, Fault(0, "there is no record")])
 
 
-def _faults_of(line: bytes, record: Record, run: Run | None, word: str | None) -> Iterator[str]:
+def _find_faults(line: bytes, record: Record, run: Run | None, word: str | None) -> Iterator[str]:
     number = record.link.number
     if not is_whole(line, record):
         yield f"record {number} was changed"
@@ -148,10 +148,10 @@ def _faults_of(line: bytes, record: Record, run: Run | None, word: str | None) -
     if number <= before.number:
         yield f"record {number} comes again, behind {before.number}"
     elif number > before.number + 1:
-        yield _missing(before.number + 1, number - 1)
+        yield _describe_gap(before.number + 1, number - 1)
     elif record.previous != before.hash:
         yield f"record {number} does not follow the one before"
 
 
-def _missing(first: int, last: int, where: str = "") -> str:
+def _describe_gap(first: int, last: int, where: str = "") -> str:
     return f"record {first}{where} is missing" if first == last else f"records {first} to {last}{where} are missing"

@@ -104,59 +104,63 @@ class EntryMaker:
             or common.identity_policies != request.identity_policies
             or not request.is_allowed
         ):
-            common = self._make_common(key, request)
+            common = self._build_common(key, request)
         particulars = _encode(
             _Particulars(request.id, request.operation, request.path, request.remote_address, request.remote_port)
         )
         beginning = b"%b,%b" % (particulars[:-1], common.request)
-        return SharedPart(common, _object(beginning, self._request(request, headers)))
+        return SharedPart(common, _complete_object(beginning, self._format_request(request, headers)))
 
     def request(self, shared: SharedPart, time: str, error: str) -> bytes:
         """Build a request entry. `time` is in RFC 3339 format."""
         start = f'{{"time":"{time}","type":"request","auth":'.encode()
-        return b"".join((start, shared.common.auth, b',"request":', shared.request, _of_error(error), b"}"))
+        return b"".join((start, shared.common.auth, b',"request":', shared.request, _encode_error(error), b"}"))
 
     def response(self, shared: SharedPart, request: Request, response: Response | None, time: str, error: str) -> bytes:
         """Build the response entry for a response or an error."""
         auth = shared.common.auth
         if request.auth is None and response is not None and response.auth is not None:
-            auth = _encode(self._new_token(response.auth))  # a login: the caller is known only now
+            auth = _encode(self._format_issued_token(response.auth))  # a login: the caller is known only now
         start = f'{{"time":"{time}","type":"response","auth":'.encode()
-        answer = _object(shared.common.response, self._response(request, response, error))
-        return b"".join((start, auth, b',"request":', shared.request, b',"response":', answer, _of_error(error), b"}"))
+        answer = _complete_object(shared.common.response, self._format_response(request, response, error))
+        return b"".join(
+            (start, auth, b',"request":', shared.request, b',"response":', answer, _encode_error(error), b"}")
+        )
 
     # --- hashing
 
     def _text(self, value: str) -> str:
         return value if self._style.log_raw else self.hasher.text(value)
 
-    def _accessor(self, value: str) -> str:
+    def _hash_accessor(self, value: str) -> str:
         return self._text(value) if self._style.hmac_accessor else value
 
-    def _tree(self, value: Any, shown: tuple[str, ...]) -> Any:
+    def _hash_tree(self, value: Any, shown: tuple[str, ...]) -> Any:
         return value if self._style.log_raw else self.hasher.data(value, frozenset(shown) if shown else _NOTHING)
 
     # --- the request
 
-    def _make_common(self, key: tuple[object, ...], request: Request) -> _Common:
+    def _build_common(self, key: tuple[object, ...], request: Request) -> _Common:
         caller, mount = request.auth, request.mount
         auth: dict[str, Any] = {"token_type": "default"}
         shared_request: dict[str, Any] = {"namespace": {"id": "root"}}
-        shared_response = {} if mount is None else _of_mount(mount)
+        shared_response = {} if mount is None else _format_mount(mount)
         if mount is not None:
             shared_request |= shared_response | {"mount_running_version": RUNNING_VERSION}
             shared_response["mount_running_plugin_version"] = RUNNING_VERSION
         if caller is not None:
-            token, accessor = self._text(request.token), self._accessor(caller.accessor) if caller.accessor else ""
-            auth = _of_caller(token, accessor, caller, request.identity_policies, self._metadata(caller.meta))
+            token, accessor = self._text(request.token), self._hash_accessor(caller.accessor) if caller.accessor else ""
+            auth = _format_caller(
+                token, accessor, caller, request.identity_policies, self._format_metadata(caller.meta)
+            )
             shared_request |= {
                 "client_id": caller.entity_id or derive_client_id(caller.policies),
                 "client_token": token,
             }
-            shared_request |= _without_empty(client_token_accessor=accessor)
+            shared_request |= _omit_empty(client_token_accessor=accessor)
         if request.is_allowed is not None:
             granting = [{"name": name, "namespace_id": "root", "type": "acl"} for name in request.granting_policies]
-            auth["policy_results"] = {"allowed": request.is_allowed, **_without_empty(granting_policies=granting)}
+            auth["policy_results"] = {"allowed": request.is_allowed, **_omit_empty(granting_policies=granting)}
         common = _Common(
             caller,
             request.identity_policies,
@@ -171,22 +175,22 @@ class EntryMaker:
             self._common[key] = common
         return common
 
-    def _request(self, request: Request, headers: dict[str, Any]) -> dict[str, Any]:
+    def _format_request(self, request: Request, headers: dict[str, Any]) -> dict[str, Any]:
         made: dict[str, Any] = {}
         if request.data:
             config = None if request.mount is None else request.mount.config
-            made["data"] = self._tree(
-                _recorded(request, request.data), config.audit_non_hmac_request_keys if config else ()
+            made["data"] = self._hash_tree(
+                _omit_unrecorded_fields(request, request.data), config.audit_non_hmac_request_keys if config else ()
             )
         if request.auth is None and request.token:
             made["client_token"] = self._text(request.token)
         if request.wrap_ttl:
             made["wrap_ttl"] = int(request.wrap_ttl)
-        if headers and (shown := self._headers(request, headers)):
+        if headers and (shown := self._format_headers(request, headers)):
             made["headers"] = shown
         return made
 
-    def _headers(self, request: Request, headers: dict[str, Any]) -> dict[str, list[str]]:
+    def _format_headers(self, request: Request, headers: dict[str, Any]) -> dict[str, list[str]]:
         shown: dict[str, list[str]] = {}
         for name, given in request.headers.items():
             wanted = headers.get(name.lower())
@@ -198,22 +202,22 @@ class EntryMaker:
 
     # --- the response
 
-    def _response(self, request: Request, response: Response | None, error: str) -> dict[str, Any]:
+    def _format_response(self, request: Request, response: Response | None, error: str) -> dict[str, Any]:
         if response is None:
             return {"data": {"error": self._text(error)}} if error else {}
         made: dict[str, Any] = {}
         if response.data is not None:
             made["data"] = self._data(request, response.data, response.source)
         elif response.raw is not None:
-            made["data"] = self._bare(response.raw)
+            made["data"] = self._format_raw_response(response.raw)
         if response.auth is not None:
-            made["auth"] = self._new_token(response.auth)
+            made["auth"] = self._format_issued_token(response.auth)
         if response.secret is not None and response.secret.lease_id:
             made["secret"] = {"lease_id": response.secret.lease_id}
         if response.warnings:
             made["warnings"] = response.warnings
         if response.wrap_info is not None:
-            made["wrap_info"] = self._wrap_info(response.wrap_info)
+            made["wrap_info"] = self._format_wrap_info(response.wrap_info)
         return made
 
     def _data(self, request: Request, data: dict[str, Any], source: object) -> Any:
@@ -223,8 +227,10 @@ class EntryMaker:
         if told is not None and told.source is source and told.mount is mount:
             return told.data
         if self._style.elide_list_responses and request.operation in LISTS:
-            data = _elided(data)
-        shown = self._tree(_recorded(request, data), mount.config.audit_non_hmac_response_keys if mount else ())
+            data = _elide_list_keys(data)
+        shown = self._hash_tree(
+            _omit_unrecorded_fields(request, data), mount.config.audit_non_hmac_response_keys if mount else ()
+        )
         if source is None or self._style.log_raw:  # never cache plaintext
             return shown
         encoded = msgspec.Raw(_encode(shown))
@@ -234,41 +240,41 @@ class EntryMaker:
             self._told[request.path] = _Told(source, mount, encoded)
         return encoded
 
-    def _bare(self, raw: Answer) -> dict[str, Any]:
+    def _format_raw_response(self, raw: Answer) -> dict[str, Any]:
         return {
             "http_content_type": raw.content_type,
             "http_raw_body": self._text(raw.body.decode("utf-8", "replace")),
             "http_status_code": raw.status,
         }
 
-    def _wrap_info(self, info: WrapInfo) -> dict[str, Any]:
+    def _format_wrap_info(self, info: WrapInfo) -> dict[str, Any]:
         made = {
             "ttl": info.ttl,
             "token": self._text(info.token),
-            "accessor": self._accessor(info.accessor),
+            "accessor": self._hash_accessor(info.accessor),
             "creation_time": info.creation_time,
             "creation_path": info.creation_path,
         }
         if info.wrapped_accessor:
-            made["wrapped_accessor"] = self._accessor(info.wrapped_accessor)
+            made["wrapped_accessor"] = self._hash_accessor(info.wrapped_accessor)
         return made
 
-    def _metadata(self, told: dict[str, str]) -> dict[str, str]:
+    def _format_metadata(self, told: dict[str, str]) -> dict[str, str]:
         """Return token metadata with `nonce` hashed, because an EC2 instance can use its nonce to log in again."""
         return {**told, "nonce": self._text(told["nonce"])} if "nonce" in told else told
 
-    def _new_token(self, auth: Auth) -> dict[str, Any]:
+    def _format_issued_token(self, auth: Auth) -> dict[str, Any]:
         return {
             "display_name": auth.display_name,
             "policies": sorted({*auth.token_policies, *auth.identity_policies}),
             "token_policies": auth.token_policies,
             "token_type": auth.token_type,
             "token_ttl": auth.lease_duration,
-            **_without_empty(
+            **_omit_empty(
                 client_token=auth.client_token and self._text(auth.client_token),
-                accessor=auth.accessor and self._accessor(auth.accessor),
+                accessor=auth.accessor and self._hash_accessor(auth.accessor),
                 identity_policies=auth.identity_policies,
-                metadata=self._metadata(auth.metadata),
+                metadata=self._format_metadata(auth.metadata),
                 entity_id=auth.entity_id,
                 num_uses=auth.num_uses,
                 no_default_policy=auth.no_default_policy,
@@ -276,7 +282,7 @@ class EntryMaker:
         }
 
 
-def _of_caller(
+def _format_caller(
     token: str, accessor: str, entry: TokenEntry, identity_policies: tuple[str, ...], metadata: dict[str, str]
 ) -> dict[str, Any]:
     return {
@@ -286,7 +292,7 @@ def _of_caller(
         "token_policies": entry.policies,
         "token_type": entry.type,
         "token_issue_time": format_micros(int(entry.creation_time) * MICROSECONDS),
-        **_without_empty(
+        **_omit_empty(
             accessor=accessor,
             identity_policies=identity_policies,
             metadata=metadata,
@@ -298,7 +304,7 @@ def _of_caller(
     }
 
 
-def _of_mount(mount: Mount) -> dict[str, Any]:
+def _format_mount(mount: Mount) -> dict[str, Any]:
     return {
         "mount_point": mount.path,
         "mount_type": mount.type,
@@ -307,21 +313,21 @@ def _of_mount(mount: Mount) -> dict[str, Any]:
     }
 
 
-def _object(beginning: bytes, more: dict[str, Any]) -> bytes:
+def _complete_object(beginning: bytes, more: dict[str, Any]) -> bytes:
     """Complete a JSON object: `beginning` holds encoded members, each followed by a comma; `more` is unencoded."""
     return beginning + _encode(more)[1:] if more else beginning.rstrip(b",") + b"}"
 
 
-def _of_error(error: str) -> bytes:
+def _encode_error(error: str) -> bytes:
     """Encode the `error` member with a leading comma, or nothing if there is no error."""
     return b',"error":' + _encode(error) if error else b""
 
 
-def _without_empty(**members: Any) -> dict[str, Any]:
+def _omit_empty(**members: Any) -> dict[str, Any]:
     return {name: value for name, value in members.items() if value}
 
 
-def _recorded(request: Request, data: dict[str, Any]) -> dict[str, Any]:
+def _omit_unrecorded_fields(request: Request, data: dict[str, Any]) -> dict[str, Any]:
     """Remove the fields that must not be audited in any form (`Path.unrecorded`, in lowercase)."""
     declaration = request.declaration
     if declaration is None or not declaration.unrecorded:
@@ -329,7 +335,7 @@ def _recorded(request: Request, data: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in data.items() if name.lower() not in declaration.unrecorded}
 
 
-def _elided(data: dict[str, Any]) -> dict[str, Any]:
+def _elide_list_keys(data: dict[str, Any]) -> dict[str, Any]:
     """Replace the keys of a list response with their count."""
     return {
         name: len(value) if name in {"keys", "key_info"} and isinstance(value, list | dict) else value

@@ -89,11 +89,13 @@ class Feeder:
             began, end = monotonic(), self._spool.end
             try:
                 sink = self._sink = self._sink or self._make()
-                self.position = await asyncio.get_running_loop().run_in_executor(self._executor, self._feed, sink)
+                self.position = await asyncio.get_running_loop().run_in_executor(
+                    self._executor, self._deliver_chunk, sink
+                )
             except (SinkFailed, BadRequest, OSError) as error:
                 await self._rest(error)
             else:
-                await self._go_on(began, end)
+                await self._finish_delivery(began, end)
 
     async def until_fed(self) -> None:
         """Wait until the device has received every record currently in the spool."""
@@ -111,10 +113,10 @@ class Feeder:
     def close(self, *, is_gone: bool) -> None:
         """Close the sink once the thread is idle; call when stopping `run`. `is_gone` also deletes the position."""
         self.reopen()
-        self._executor.submit(self._release, is_gone)
+        self._executor.submit(self._close_position_file, is_gone)
         self._executor.shutdown(wait=False)
 
-    async def _go_on(self, began: float, end: Position) -> None:
+    async def _finish_delivery(self, began: float, end: Position) -> None:
         """Update the state after a delivery. `end` is where the spool ended at its start; it may have grown since."""
         if self.refusal:
             _log.info("audit device takes records again", device=self.path, behind_seconds=round(self.lag_seconds))
@@ -139,7 +141,7 @@ class Feeder:
 
     # --- on the delivery thread
 
-    def _feed(self, sink: Sink) -> Position:
+    def _deliver_chunk(self, sink: Sink) -> Position:
         """Deliver the next chunk of the spool, and return the position after it."""
         lines, position = self._spool.read(self._device, self.position)
         if lines:
@@ -148,7 +150,7 @@ class Feeder:
         os.pwrite(self._mark, _MARK.pack(*position), 0)
         return position
 
-    def _release(self, is_gone: bool) -> None:
+    def _close_position_file(self, is_gone: bool) -> None:
         os.close(self._mark)
         if is_gone:
             (self._spool.folder / f"{self._device}.fed").unlink(missing_ok=True)

@@ -64,7 +64,7 @@ class Hasher:
     def data(self, value: Any, shown: frozenset[str]) -> Any:
         """Hash like `tree`, but replace an object with too many values by one HMAC of its JSON encoding."""
         # The length of raw JSON is an upper bound on its values, so counting commas is rarely needed.
-        if _values(value, len) > VALUES_MAX and _values(value, _commas) > VALUES_MAX:
+        if _count_values(value, len) > VALUES_MAX and _count_values(value, _count_commas) > VALUES_MAX:
             return {WHOLE: self.text(msgspec.json.encode(value, enc_hook=str).decode())}
         return self.tree(value, shown)
 
@@ -94,7 +94,7 @@ class Hasher:
         return told if is_time(told) else self.text(told)
 
 
-def _values(value: Any, of_raw: Callable[[msgspec.Raw], int]) -> int:
+def _count_values(value: Any, of_raw: Callable[[msgspec.Raw], int]) -> int:
     """Count the values in an object, stopping soon after `VALUES_MAX`. `of_raw` counts the values in raw JSON."""
     waiting, found = [value], 0
     for one in waiting:  # the list grows during iteration
@@ -112,7 +112,7 @@ def _values(value: Any, of_raw: Callable[[msgspec.Raw], int]) -> int:
     return found
 
 
-def _commas(raw: msgspec.Raw) -> int:
+def _count_commas(raw: msgspec.Raw) -> int:
     return count(bytes(raw), b",", VALUES_MAX + 1)
 
 

@@ -92,14 +92,14 @@ class Spool:
         """Recover the segments of a previous process, or create the directory. Raises OSError."""
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         numbers = sorted(int(path.stem) for path in self.folder.glob(f"*{_SUFFIX}") if path.stem.isdigit())
-        self._sizes = {number: self._path(number).stat().st_size for number in numbers}
-        while numbers and not self._recover(numbers[-1]):
-            self._path(numbers[-1]).unlink()  # a crash interrupted its creation
+        self._sizes = {number: self._get_segment_path(number).stat().st_size for number in numbers}
+        while numbers and not self._recover_segment(numbers[-1]):
+            self._get_segment_path(numbers[-1]).unlink()  # a crash interrupted its creation
             del self._sizes[numbers.pop()]
 
-    def _recover(self, number: int) -> bool:
+    def _recover_segment(self, number: int) -> bool:
         """Recover the chain heads from a segment and truncate a torn write. Return False if the header is torn."""
-        path = self._path(number)
+        path = self._get_segment_path(number)
         raw = path.read_bytes()
         good = at = raw.find(b"\n") + 1
         if not good:
@@ -165,7 +165,7 @@ class Spool:
         self.look()
         if self._file < 0 or self.end.offset >= self._segment_bytes:
             self._begin()
-        self._write(chained.data)
+        self._append_data(chained.data)
         self.heads = {**self.heads, **chained.heads}
 
     def _begin(self) -> None:
@@ -173,7 +173,7 @@ class Spool:
             self.heads = {known: head for known, head in self.heads.items() if known != device}
         number, header = self.end.segment + 1, msgspec.json.encode(self.heads) + b"\n"
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        path = self._path(number)
+        path = self._get_segment_path(number)
         file = os.open(path, self._flags | os.O_CREAT | os.O_TRUNC, 0o600)
         try:
             _write_all(file, header)
@@ -186,7 +186,7 @@ class Spool:
         self._file, self._is_torn = file, False
         self._grow(Position(number, len(header)))
 
-    def _write(self, data: bytes) -> None:
+    def _append_data(self, data: bytes) -> None:
         segment, offset = self.end
         if self._is_torn:
             os.ftruncate(self._file, offset)
@@ -219,17 +219,17 @@ class Spool:
         mark = device.encode() + b" "
         while position < end:
             segment, offset = position
-            raw = self._stretch(segment, offset, end.offset if segment == end.segment else None)
+            raw = self._read_chunk(segment, offset, end.offset if segment == end.segment else None)
             if raw:
                 found = [line[len(mark) : -1] for line in BytesIO(raw) if line.startswith(mark)]
                 return found, Position(segment, offset + len(raw))
             position = Position(segment + 1)
         return [], end
 
-    def _stretch(self, segment: int, offset: int, end: int | None) -> bytes:
+    def _read_chunk(self, segment: int, offset: int, end: int | None) -> bytes:
         """Read complete lines from a segment. Return nothing at its end, or if it was deleted."""
         try:
-            with self._path(segment).open("rb") as file:
+            with self._get_segment_path(segment).open("rb") as file:
                 size = os.fstat(file.fileno()).st_size if end is None else end
                 file.seek(offset)
                 raw = file.read(max(min(size - offset, _READ_BYTES), 0))
@@ -245,12 +245,12 @@ class Spool:
         with self._sizes_lock:
             numbers = [number for number in self._sizes if number < min(position.segment, self.end.segment)]
             for number in sorted(numbers):
-                self._path(number).unlink(missing_ok=True)
+                self._get_segment_path(number).unlink(missing_ok=True)
                 del self._sizes[number]
         if numbers:
             self.look()
 
-    def _path(self, number: int) -> Path:
+    def _get_segment_path(self, number: int) -> Path:
         return self.folder / f"{number:016d}{_SUFFIX}"
 
 

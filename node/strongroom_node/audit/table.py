@@ -39,12 +39,12 @@ class DeviceTable:
 
     def all(self) -> Mapping[str, Device]:
         """Return all devices, as the same object until one is enabled or disabled. Raises BarrierSealed."""
-        return self._view.get_checked(_RECORD, _decode) or _NONE
+        return self._view.get_checked(_RECORD, _decode_devices) or _NONE
 
     async def add(self, device: Device) -> None:
         """Enable a device. Raises BadRequest if its path is in use or there are too many devices."""
         with self._view.transaction() as tx:
-            before = tx.get_checked(_RECORD, _decode) or _NONE
+            before = tx.get_checked(_RECORD, _decode_devices) or _NONE
             require_free(device.path, before)
             tx.put(_RECORD, msgspec.msgpack.encode({**before, device.path: device}))
         await tx.commit()
@@ -52,7 +52,7 @@ class DeviceTable:
     async def remove(self, path: str) -> bool:
         """Disable the device at a path, if there is one."""
         with self._view.transaction() as tx:
-            before = tx.get_checked(_RECORD, _decode) or _NONE
+            before = tx.get_checked(_RECORD, _decode_devices) or _NONE
             after = {known: device for known, device in before.items() if known != path}
             if len(after) < len(before):
                 tx.put(_RECORD, msgspec.msgpack.encode(after))
@@ -70,5 +70,5 @@ def require_free(path: str, devices: Mapping[str, Device]) -> None:
 _NONE: Final[Mapping[str, Device]] = {}
 
 
-def _decode(packed: bytes) -> dict[str, Device]:
+def _decode_devices(packed: bytes) -> dict[str, Device]:
     return msgspec.msgpack.decode(packed, type=dict[str, Device])

@@ -58,12 +58,12 @@ class SpoolWriter:
         """See RecordKeeper."""
         if self._spool.is_full and not is_urgent:
             refused = Ticket()
-            refused.fail(self._lost("the spool is full: a device takes nothing"))
+            refused.fail(self._report_failure("the spool is full: a device takes nothing"))
             return refused
         self._waiting.extend(records)
         ticket = self._ticket = self._ticket or Ticket()
         if self._writing is None:
-            self._write()
+            self._flush_batch()
         return ticket
 
     async def close(self) -> None:
@@ -76,7 +76,7 @@ class SpoolWriter:
             self._executor = None
         self._spool.close()
 
-    def _write(self) -> None:
+    def _flush_batch(self) -> None:
         records, self._waiting = self._waiting, []
         ticket, self._ticket = self._ticket, None
         if ticket is None:
@@ -85,39 +85,39 @@ class SpoolWriter:
         chained = self._spool.chained(records)
         if not self._pace.is_slow:
             try:
-                seconds = self._keep(chained)
+                seconds = self._write_to_spool(chained)
             except OSError as error:
-                ticket.fail(self._lost(str(error)))
+                ticket.fail(self._report_failure(str(error)))
             else:
-                self._written(ticket, seconds)
+                self._acknowledge_batch(ticket, seconds)
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="audit")
-        self._writing = asyncio.get_running_loop().run_in_executor(self._executor, self._keep, chained)
-        self._writing.add_done_callback(partial(self._ended, ticket))
+        self._writing = asyncio.get_running_loop().run_in_executor(self._executor, self._write_to_spool, chained)
+        self._writing.add_done_callback(partial(self._handle_write_result, ticket))
 
-    def _keep(self, chained: Chained) -> float:
+    def _write_to_spool(self, chained: Chained) -> float:
         began = perf_counter()
         self._spool.write(chained)
         return perf_counter() - began
 
-    def _ended(self, ticket: Ticket, writing: asyncio.Future[float]) -> None:
+    def _handle_write_result(self, ticket: Ticket, writing: asyncio.Future[float]) -> None:
         self._writing = None
         error = writing.exception()
         if error is None:
-            self._written(ticket, writing.result())
+            self._acknowledge_batch(ticket, writing.result())
         else:
-            ticket.fail(self._lost(str(error)))
-        self._write()
+            ticket.fail(self._report_failure(str(error)))
+        self._flush_batch()
 
-    def _written(self, ticket: Ticket, seconds: float) -> None:
+    def _acknowledge_batch(self, ticket: Ticket, seconds: float) -> None:
         self._pace.note(seconds)
         self.write_seconds.observe(seconds)
         self._failed_at = float("-inf")
         ticket.settle(0)
         self._on_written()
 
-    def _lost(self, reason: str) -> RecordLost:
+    def _report_failure(self, reason: str) -> RecordLost:
         """Record a failure, log it at most once per `FAILING_SECONDS`, and return the error."""
         now = self._failed_at = monotonic()
         if now - self._named_at >= FAILING_SECONDS:

@@ -58,7 +58,7 @@ class Folders:
 def make(options: Mapping[str, str], folders: Folders) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     path = options.get("file_path") or options.get("path", "")
-    prefix, mode = prefix_of(options), _mode(options)
+    prefix, mode = prefix_of(options), _parse_mode(options)
     match path:
         case "":
             raise BadRequest("file_path is required")
@@ -70,7 +70,7 @@ def make(options: Mapping[str, str], folders: Folders) -> Sink:
             return FileSink(*folders.place(path), mode, prefix)
 
 
-def _mode(options: Mapping[str, str]) -> int | None:
+def _parse_mode(options: Mapping[str, str]) -> int | None:
     """Parse the `mode` option. Return None to keep the file's current mode. Raises BadRequest."""
     text = options.get("mode", "")
     if not text:
@@ -108,7 +108,7 @@ class FileSink:
             self._require_audit_log(file)
             if self._mode is not None:
                 os.fchmod(file, self._mode)
-            self._newest = self._find_newest(file)
+            self._newest = self._find_latest_numbers(file)
         except BaseException:
             os.close(file)
             raise
@@ -119,10 +119,10 @@ class FileSink:
         if self._file >= 0 and self._has_moved():
             self.close()
         self.open()
-        _lock(self._file)
+        _lock_file(self._file)
         try:
-            if fresh := self._fresh(lines):
-                self._append(fresh)
+            if fresh := self._skip_written_lines(lines):
+                self._append_lines(fresh)
         finally:
             fcntl.flock(self._file, fcntl.LOCK_UN)
         record = chain.place(lines[-1])
@@ -153,13 +153,13 @@ class FileSink:
         if found.st_size and os.pread(file, len(beginning), 0) != beginning:
             raise SinkFailed("file_path is a file that is no audit log")
 
-    def _find_newest(self, file: int) -> dict[str, int]:
+    def _find_latest_numbers(self, file: int) -> dict[str, int]:
         size = os.fstat(file).st_size
         start = max(size - _TAIL_BYTES, 0)
         places = (chain.place(line) for line in os.pread(file, size - start, start).split(b"\n"))
         return {record.chain: record.link.number for record in places if record is not None}
 
-    def _fresh(self, lines: list[bytes]) -> list[bytes]:
+    def _skip_written_lines(self, lines: list[bytes]) -> list[bytes]:
         """Return the lines that the file does not have yet. They are ordered, so the first line usually decides."""
         for number, line in enumerate(lines):
             record = chain.place(line)
@@ -167,8 +167,8 @@ class FileSink:
                 return lines[number:]
         return []
 
-    def _append(self, lines: list[bytes]) -> None:
-        size = _whole_size(self._file)
+    def _append_lines(self, lines: list[bytes]) -> None:
+        size = _truncate_partial_line(self._file)
         data = memoryview(b"%b%b\n" % (self._prefix, (b"\n" + self._prefix).join(lines)))
         try:
             while data:
@@ -222,7 +222,7 @@ class DiscardSink:
         """Do nothing."""
 
 
-def _lock(file: int) -> None:
+def _lock_file(file: int) -> None:
     """Lock the file against writes by other nodes. Raises SinkFailed on timeout."""
     deadline = time.monotonic() + LOCK_SECONDS_MAX
     while True:
@@ -234,7 +234,7 @@ def _lock(file: int) -> None:
         time.sleep(0.01)
 
 
-def _whole_size(file: int) -> int:
+def _truncate_partial_line(file: int) -> int:
     """Truncate a partial last line that a crash may have left, and return the resulting file size."""
     size = end = os.fstat(file).st_size
     while end:

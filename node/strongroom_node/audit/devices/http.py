@@ -35,10 +35,10 @@ def make(options: Mapping[str, str], _folders: Folders) -> Sink:
         trusting(options.get("ca_cert", ""))
     except ValueError as error:
         raise BadRequest(f'option "ca_cert": {error}') from None
-    return HTTPSink(uri, _headers(options.get("headers", "")), options.get("ca_cert", ""), prefix_of(options))
+    return HTTPSink(uri, _parse_headers(options.get("headers", "")), options.get("ca_cert", ""), prefix_of(options))
 
 
-def _headers(text: str) -> dict[str, str]:
+def _parse_headers(text: str) -> dict[str, str]:
     """Parse the `headers` option, a JSON object that maps each name to its values. Raises BadRequest."""
     try:
         given = msgspec.json.decode(text or "{}", type=dict[str, list[str] | str])
@@ -63,7 +63,7 @@ class HTTPSink:
 
     def open(self) -> None:
         """See Sink. Probes with an empty body; a response that rejects the body as empty counts as success."""
-        status = self._post(b"")
+        status = self._post_body(b"")
         if status // 100 != 2 and status not in _EMPTY:
             raise SinkFailed(f"the collector answers with status {status}")
 
@@ -76,7 +76,7 @@ class HTTPSink:
                     break
                 body += self._prefix + line + b"\n"
                 count += 1
-            status = self._post(body)
+            status = self._post_body(body)
             if status // 100 != 2:
                 raise SinkFailed(f"the collector answers with status {status}")
             self._taken += count
@@ -86,7 +86,7 @@ class HTTPSink:
         """Reset the retry state. There is no connection to close."""
         self._taken = 0
 
-    def _post(self, body: bytes) -> int:
+    def _post_body(self, body: bytes) -> int:
         try:
             asking = ask("POST", self._uri, headers=self._headers, body=body, tls=self._tls, seconds=ANSWER_SECONDS)
             return asyncio.run_coroutine_threadsafe(asking, self._loop).result(ANSWER_SECONDS + 1).status

@@ -69,14 +69,14 @@ class _SocketSink(ABC):
 
     def open(self) -> None:
         """See Sink."""
-        self._connected()
+        self._ensure_connected()
 
     def write(self, lines: list[bytes]) -> None:
         """See Sink. A retry passes the same lines again, possibly followed by more."""
-        if self._has_ended():
+        if self._is_closed_by_peer():
             self.close()
         try:
-            self.send(self._connected(), lines)
+            self.send(self._ensure_connected(), lines)
         except TimeoutError as error:
             raise SinkFailed(f"{shown(self._address)}: the receiver takes nothing") from error
         except OSError as error:
@@ -95,7 +95,7 @@ class _SocketSink(ABC):
             self._socket.close()
             self._socket = None
 
-    def _has_ended(self) -> bool:
+    def _is_closed_by_peer(self) -> bool:
         """Return whether the receiver has closed the connection, in which case further lines would be lost."""
         if self._socket is None:
             return False
@@ -108,9 +108,9 @@ class _SocketSink(ABC):
         except OSError:
             return True
 
-    def _connected(self) -> socket.socket:
+    def _ensure_connected(self) -> socket.socket:
         if self._socket is None:
-            self._socket = _connect(self._address, self.kind, self.timeout)
+            self._socket = _open_socket(self._address, self.kind, self.timeout)
         return self._socket
 
 
@@ -153,21 +153,21 @@ class DatagramSink(_SocketSink):
             self.taken += 1
 
 
-def _connect(address: Address, kind: socket.SocketKind, timeout: float) -> socket.socket:
+def _open_socket(address: Address, kind: socket.SocketKind, timeout: float) -> socket.socket:
     """Return a connected socket with a timeout of `timeout` seconds. Raises OSError."""
     if isinstance(address, str):
-        return _connect_to(socket.AF_UNIX, address, kind, timeout)
+        return _connect_to_address(socket.AF_UNIX, address, kind, timeout)
     try:
         found = socket.getaddrinfo(*address, type=kind)
     except UnicodeError as error:
         raise OSError("this can be no name of a host") from error
     for family, _, _, _, where in found[:-1]:
         with suppress(OSError):
-            return _connect_to(family, where, kind, timeout)
-    return _connect_to(found[-1][0], found[-1][4], kind, timeout)
+            return _connect_to_address(family, where, kind, timeout)
+    return _connect_to_address(found[-1][0], found[-1][4], kind, timeout)
 
 
-def _connect_to(family: int, where: Any, kind: socket.SocketKind, timeout: float) -> socket.socket:
+def _connect_to_address(family: int, where: Any, kind: socket.SocketKind, timeout: float) -> socket.socket:
     made = socket.socket(family, kind)
     made.settimeout(timeout)
     try:

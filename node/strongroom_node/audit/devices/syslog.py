@@ -35,10 +35,10 @@ def make(options: Mapping[str, str], _folders: Folders) -> Sink:
         raise BadRequest(f'invalid syslog facility: "{facility[:40]}"')
     if len(tag) > TAG_CHARACTERS_MAX or not tag.isascii() or not tag.replace("-", "").replace("_", "").isalnum():
         raise BadRequest('option "tag" must consist of letters, digits, dashes and underscores')
-    return SyslogSink(partial(_framed, FACILITIES[facility] * 8 + _INFO, tag, prefix_of(options)))
+    return SyslogSink(partial(_frame_message, FACILITIES[facility] * 8 + _INFO, tag, prefix_of(options)))
 
 
-def _framed(priority: int, tag: str, prefix: bytes, line: bytes) -> bytes:
+def _frame_message(priority: int, tag: str, prefix: bytes, line: bytes) -> bytes:
     """Prefix a line with the syslog header: priority, local time, tag and process ID."""
     moment = time.strftime("%b %e %H:%M:%S")
     return f"<{priority}>{moment} {tag}[{os.getpid()}]: ".encode() + prefix + line
@@ -53,14 +53,14 @@ class SyslogSink:
 
     def open(self) -> None:
         """See Sink."""
-        self._opened()
+        self._ensure_open()
 
     def write(self, lines: list[bytes]) -> None:
         """See Sink."""
         try:
-            self._opened().write(lines)
+            self._ensure_open().write(lines)
         except SinkFailed as error:
-            if _is_other_kind(error.__cause__):  # the daemon was replaced by one with another socket type
+            if _is_wrong_socket_type(error.__cause__):  # the daemon was replaced by one with another socket type
                 self.close()
             raise
 
@@ -70,13 +70,13 @@ class SyslogSink:
         if sink is not None:
             sink.close()
 
-    def _opened(self) -> Sink:
+    def _ensure_open(self) -> Sink:
         if self._sink is None:
             sink: Sink = DatagramSink(DAEMON, WRITE_SECONDS, self._framed)
             try:
                 sink.open()
             except OSError as error:
-                if not _is_other_kind(error):
+                if not _is_wrong_socket_type(error):
                     raise
                 sink = StreamSink(DAEMON, WRITE_SECONDS, self._framed)
                 sink.open()
@@ -84,5 +84,5 @@ class SyslogSink:
         return self._sink
 
 
-def _is_other_kind(error: BaseException | None) -> bool:
+def _is_wrong_socket_type(error: BaseException | None) -> bool:
     return isinstance(error, OSError) and error.errno == errno.EPROTOTYPE
