@@ -22,7 +22,9 @@ OPTION_CHARACTERS_MAX = 4096
 
 async def devices(engine: "SystemEngine", _request: Request) -> Response:
     """List the enabled audit devices."""
-    return Response(data={path: _shown(device) for path, device in engine.core.auditing.table.all().items()}, flat=True)
+    return Response(
+        data={path: _describe_device(device) for path, device in engine.core.auditing.table.all().items()}, flat=True
+    )
 
 
 async def enable(engine: "SystemEngine", request: Request) -> None:
@@ -31,7 +33,7 @@ async def enable(engine: "SystemEngine", request: Request) -> None:
     if len(options) > OPTIONS_MAX or any(len(value) > OPTION_CHARACTERS_MAX for value in options.values()):
         raise BadRequest("too many options, or too long ones")
     device = new_device(
-        _path(request),
+        _parse_device_path(request),
         request.get("type", ""),
         request.get("description", ""),
         options,
@@ -42,12 +44,12 @@ async def enable(engine: "SystemEngine", request: Request) -> None:
 
 async def disable(engine: "SystemEngine", request: Request) -> None:
     """Disable an audit device, even a failed one. An unknown path is not an error."""
-    await engine.core.auditing.disable(_path(request))
+    await engine.core.auditing.disable(_parse_device_path(request))
 
 
 async def hash_text(engine: "SystemEngine", request: Request) -> Response:
     """Return the HMAC of the input as the device would record it."""
-    path, text = _path(request), request.get("input", "")
+    path, text = _parse_device_path(request), request.get("input", "")
     if not text:
         raise BadRequest('the "input" parameter is empty')
     found = engine.parts.audit.hash(path, text)
@@ -59,23 +61,23 @@ async def hash_text(engine: "SystemEngine", request: Request) -> Response:
 async def chains(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the audit hash chains with their latest anchors."""
     known = engine.core.auditing.anchors.chains()
-    return listing(list(known), {chain: _link(anchor) for chain, anchor in known.items()})
+    return listing(list(known), {chain: _describe_anchor(anchor) for chain, anchor in known.items()})
 
 
 async def chain(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the anchors of one chain: the latest of each day."""
     links = engine.core.auditing.anchors.of(request.get("chain"))
-    return Response(data={"links": [_link(anchor) for anchor in links]}) if links else None
+    return Response(data={"links": [_describe_anchor(anchor) for anchor in links]}) if links else None
 
 
-def _path(request: Request) -> str:
+def _parse_device_path(request: Request) -> str:
     path: str = request.get("path")
     if not path or len(path) > PATH_CHARACTERS_MAX or not path.isprintable():
         raise BadRequest("invalid path of an audit device")
     return path + "/"
 
 
-def _shown(device: Device) -> dict[str, Any]:
+def _describe_device(device: Device) -> dict[str, Any]:
     return {
         "type": device.type,
         "description": device.description,
@@ -85,7 +87,7 @@ def _shown(device: Device) -> dict[str, Any]:
     }
 
 
-def _link(anchor: "Anchor") -> dict[str, Any]:
+def _describe_anchor(anchor: "Anchor") -> dict[str, Any]:
     return {
         "device": anchor.device,
         "node": anchor.node,

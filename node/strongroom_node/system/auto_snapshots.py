@@ -17,18 +17,18 @@ if TYPE_CHECKING:
 _GIVEN = ("retain", "path_prefix", "file_prefix", "storage_type", "local_max_space")
 
 
-def _schedules(engine: "SystemEngine") -> AutoSnapshots:
+def _get_schedules(engine: "SystemEngine") -> AutoSnapshots:
     return archives_of(engine).auto_snapshots
 
 
 async def list_configs(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the snapshot schedules."""
-    return listing(_schedules(engine).names())
+    return listing(_get_schedules(engine).names())
 
 
 async def read_config(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a snapshot schedule."""
-    schedule = _schedules(engine).schedule(str(request.get("name")))
+    schedule = _get_schedules(engine).schedule(str(request.get("name")))
     if schedule is None:
         return None
     return Response(data={"interval": schedule.interval, **{name: getattr(schedule, name) for name in _GIVEN}})
@@ -41,17 +41,17 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
         changes["interval"] = int(request.get("interval"))
     if not changes:
         raise BadRequest("nothing to configure was given")
-    await _schedules(engine).configure(str(request.get("name")), changes)
+    await _get_schedules(engine).configure(str(request.get("name")), changes)
 
 
 async def delete_config(engine: "SystemEngine", request: Request) -> None:
     """Delete a snapshot schedule."""
-    await _schedules(engine).delete(str(request.get("name")))
+    await _get_schedules(engine).delete(str(request.get("name")))
 
 
 async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a schedule's latest result, its snapshot in progress and its next start time."""
-    schedules, name = _schedules(engine), str(request.get("name"))
+    schedules, name = _get_schedules(engine), str(request.get("name"))
     schedule = schedules.schedule(name)
     if schedule is None:
         return None
@@ -59,18 +59,18 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     return Response(
         data={
             "consecutive_errors": outcome.errors,
-            "last_snapshot_start": _time(outcome.started),
-            "last_snapshot_end": _time(outcome.ended),
+            "last_snapshot_start": _format_time(outcome.started),
+            "last_snapshot_end": _format_time(outcome.ended),
             "last_snapshot_error": outcome.error,
             "last_snapshot_url": outcome.url,
-            "next_snapshot_start": _time(next_start(schedule, outcome, engine.parts.now())),
-            "snapshot_start": _time(attempt.started if attempt is not None else 0),
+            "next_snapshot_start": _format_time(next_start(schedule, outcome, engine.parts.now())),
+            "snapshot_start": _format_time(attempt.started if attempt is not None else 0),
             "snapshot_url": attempt.url if attempt is not None else "",
         }
     )
 
 
-def _time(seconds: float) -> str:
+def _format_time(seconds: float) -> str:
     return format_micros(micros(int(seconds))) if seconds else ""
 
 

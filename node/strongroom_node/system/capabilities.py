@@ -24,33 +24,33 @@ SLICE = 32
 
 async def of_token(engine: "SystemEngine", request: Request) -> Response:
     """Return the capabilities of the token in the request body."""
-    paths = _paths(request)
+    paths = _parse_paths(request)
     token = request.get("token", "")
     if not token:
         raise BadRequest("1 error occurred:\n\t* no token found\n\n")
     entry = engine.parts.tokens.lookup(token)
     if entry is None:
         raise BadRequest("1 error occurred:\n\t* invalid token\n\n")
-    return await _answer(engine, entry, paths)
+    return await _build_response(engine, entry, paths)
 
 
 async def of_accessor(engine: "SystemEngine", request: Request) -> Response:
     """Return the capabilities of the token with the given accessor."""
-    paths = _paths(request)
+    paths = _parse_paths(request)
     entry = engine.parts.tokens.lookup_accessor(request.get("accessor", ""))
     if entry is None:
         raise BadRequest("1 error occurred:\n\t* invalid accessor\n\n")
-    return await _answer(engine, entry, paths)
+    return await _build_response(engine, entry, paths)
 
 
 async def of_self(engine: "SystemEngine", request: Request) -> Response:
     """Return the capabilities of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
-    return await _answer(engine, request.auth, _paths(request))
+    return await _build_response(engine, request.auth, _parse_paths(request))
 
 
-def _paths(request: Request) -> list[str]:
+def _parse_paths(request: Request) -> list[str]:
     paths: list[str] = request.get("paths") or request.get("path") or []
     if not paths:
         raise BadRequest("paths must be supplied")
@@ -59,13 +59,13 @@ def _paths(request: Request) -> list[str]:
     return paths
 
 
-async def _answer(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
+async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
     parts = engine.parts
     identity = parts.identity.policies_for(entry.entity_id) if entry.entity_id else ()
     acl = await parts.rights.read(entry, identity)
     data: dict[str, Any] = {}
     for number, path in enumerate(paths, 1):
-        data[path] = _capabilities(parts, acl, path.removeprefix("/"))
+        data[path] = _look_up_capabilities(parts, acl, path.removeprefix("/"))
         if number % SLICE == 0:
             await asyncio.sleep(0)
     if len(paths) == 1:
@@ -73,7 +73,7 @@ async def _answer(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -
     return Response(data=data, flat=True)
 
 
-def _capabilities(parts: Parts, acl: ACL, path: str) -> list[str]:
+def _look_up_capabilities(parts: Parts, acl: ACL, path: str) -> list[str]:
     spelling = parts.router.spelling(path)
     return acl.capabilities(path) if spelling is None else acl.spelled(spelling).capabilities(spelling.one(path))
 

@@ -59,7 +59,7 @@ async def _is_entitled(engine: "SystemEngine", request: Request) -> bool:
     return acl.check(request.operation, request.path, request.data, 0.0, False).allowed
 
 
-def _asks(endpoint: str, method: str) -> Handler:
+def _create_handler(endpoint: str, method: str) -> Handler:
     async def ask(engine: "SystemEngine", request: Request) -> Response | None:
         request.wrap_ttl = 0.0  # shares must reach their holders, so ignore default response wrapping
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
@@ -72,17 +72,17 @@ def _asks(endpoint: str, method: str) -> Handler:
     return ask
 
 
-def _path(endpoint: str, pattern: str, help_text: str, *, is_open: bool) -> Path:
+def _declare_path(endpoint: str, pattern: str, help_text: str, *, is_open: bool) -> Path:
     name = endpoint.rpartition("/")[2]
     return Path(
         pattern,
         fields={"init": _REKEY, "attempt": _ROOT}.get(name, _SHARE),
-        read=_asks(endpoint, "GET"),
-        update=_asks(endpoint, "POST"),
-        patch=_asks(endpoint, "PATCH"),
-        delete=_asks(endpoint, "DELETE"),
-        list=_asks(endpoint, "LIST"),
-        scan=_asks(endpoint, "SCAN"),
+        read=_create_handler(endpoint, "GET"),
+        update=_create_handler(endpoint, "POST"),
+        patch=_create_handler(endpoint, "PATCH"),
+        delete=_create_handler(endpoint, "DELETE"),
+        list=_create_handler(endpoint, "LIST"),
+        scan=_create_handler(endpoint, "SCAN"),
         unauthenticated=is_open,
         arbitrary=True,
         unrecorded=KEPT_SECRET,
@@ -91,12 +91,12 @@ def _path(endpoint: str, pattern: str, help_text: str, *, is_open: bool) -> Path
     )
 
 
-def _paths(endpoint: str) -> tuple[Path, Path]:
+def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
     what = "making a root token" if "root" in endpoint else "replacing the key shares"
     return (
-        _path(endpoint, endpoint.removeprefix("sys/"), f"A step of {what}.", is_open=True),
-        _path(endpoint, _WITH_TOKEN[endpoint], f"A step of {what}, for holders of a token.", is_open=False),
+        _declare_path(endpoint, endpoint.removeprefix("sys/"), f"A step of {what}.", is_open=True),
+        _declare_path(endpoint, _WITH_TOKEN[endpoint], f"A step of {what}, for holders of a token.", is_open=False),
     )
 
 
-PATHS: Final = tuple(path for endpoint in _WITH_TOKEN for path in _paths(endpoint))
+PATHS: Final = tuple(path for endpoint in _WITH_TOKEN for path in _declare_path_pair(endpoint))

@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 async def connections(engine: "SystemEngine", _request: Request) -> Response:
     """Return the state of each external system, and the numbers of requests and leases that wait for it."""
     found = engine.parts.connections.configured(engine.parts.router)
-    return Response(data={"connections": [await _described(engine, each) for each in found]})
+    return Response(data={"connections": [await _describe_connection(engine, each) for each in found]})
 
 
-async def _described(engine: "SystemEngine", found: Configured) -> dict[str, Any]:
+async def _describe_connection(engine: "SystemEngine", found: Configured) -> dict[str, Any]:
     system, key = found.system, system_key(found.mount.accessor, found.name)
     return {
         "mount": found.mount.path,

@@ -9,7 +9,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 
-async def _elsewhere(_engine: object, _request: Request) -> Response | None:
+async def _reject_request(_engine: object, _request: Request) -> Response | None:
     """Raise UnsupportedOperation. This is never called, because `http/local.py` handles these paths."""
     raise UnsupportedOperation
 
@@ -34,12 +34,12 @@ PATHS: Final = (
             "perfstandbyok": Bool("The same.", query=True),
             **_STATUS_CODES,
         },
-        read=_elsewhere,
+        read=_reject_request,
         unauthenticated=True,
         help="Read the state of this node as a status code.",
     ),
-    Path("leader", read=_elsewhere, unauthenticated=True, help="Find the active node."),
-    Path("seal-status", read=_elsewhere, unauthenticated=True, help="Read whether this node is sealed."),
+    Path("leader", read=_reject_request, unauthenticated=True, help="Find the active node."),
+    Path("seal-status", read=_reject_request, unauthenticated=True, help="Read whether this node is sealed."),
     Path(
         "init",
         fields={
@@ -51,8 +51,8 @@ PATHS: Final = (
             "recovery_pgp_keys": StringList("PGP keys, one for each recovery share."),
             "root_token_pgp_key": Text("PGP key that the first root token is encrypted for."),
         },
-        read=_elsewhere,
-        update=_elsewhere,
+        read=_reject_request,
+        update=_reject_request,
         unauthenticated=True,
         help="Begin a new cluster, or read whether there is one.",
     ),
@@ -63,7 +63,7 @@ PATHS: Final = (
             "reset": Bool("Forget the shares that were given so far."),
             "migrate": Bool("Unseal to change to another seal."),
         },
-        update=_elsewhere,
+        update=_reject_request,
         unauthenticated=True,
         help="Show a share of the unseal key.",
     ),
@@ -81,7 +81,7 @@ PATHS: Final = (
             "retry": Bool("Go on trying until it answers."),
             "non_voter": Bool("Join without a vote."),
         },
-        update=_elsewhere,
+        update=_reject_request,
         unauthenticated=True,
         help="Let this node, which has no keys yet, join a cluster.",
     ),

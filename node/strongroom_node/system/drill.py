@@ -46,7 +46,7 @@ async def read_status(engine: "SystemEngine", _request: Request) -> Response:
             "active_node": drills.node_id,
             "api_addresses": {node_id: node.api_address for node_id, node in drills.roster.all().items()},
             "mount": MOUNT_PATH,
-            "latest": None if latest is None else _describe(drills, latest),
+            "latest": None if latest is None else _describe_drill(drills, latest),
         }
     )
 
@@ -63,7 +63,7 @@ async def start_drill(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest(f'"seconds" must be between {SILENCE_SECONDS_MIN} and {SILENCE_SECONDS_MAX}')
     drills = _require_drills(engine)
     record = await drills.start(kind, seconds, partial(new_mount, engine.parts, MOUNT_PATH, _MOUNT, is_auth=False))
-    return Response(data=_describe(drills, record))
+    return Response(data=_describe_drill(drills, record))
 
 
 async def finish_drill(engine: "SystemEngine", _request: Request) -> None:
@@ -71,7 +71,7 @@ async def finish_drill(engine: "SystemEngine", _request: Request) -> None:
     await _require_drills(engine).finish()
 
 
-def _describe(drills: Drills, record: DrillRecord) -> dict[str, Any]:
+def _describe_drill(drills: Drills, record: DrillRecord) -> dict[str, Any]:
     return {
         "id": record.id,
         "kind": record.kind,

@@ -56,14 +56,14 @@ async def ui_mount(engine: "SystemEngine", request: Request) -> Response:
         raise PermissionDenied
     route = parts.router.find(wanted)
     acl = await parts.rights.read(request.auth, request.identity_policies)
-    if route is None or not _may_see(acl, route.mount, wanted):
+    if route is None or not _is_mount_visible(acl, route.mount, wanted):
         raise PermissionDenied(
             f'preflight capability check returned 403, please ensure client\'s policies grant access to path "{wanted}"'
         )
     return Response(data={**describe(route.mount), "path": route.mount.path})
 
 
-def _may_see(acl: Any, mount: "Mount", path: str) -> bool:
+def _is_mount_visible(acl: Any, mount: "Mount", path: str) -> bool:
     """Return whether the ACL grants anything on the mount or on the requested path."""
     return bool(acl.has_mount_access(mount.path)) or acl.capabilities(path) != ["deny"]
 

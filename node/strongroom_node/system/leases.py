@@ -25,7 +25,7 @@ MORE: Final = (
 
 async def lookup(engine: "SystemEngine", request: Request) -> Response:
     """Return a lease's timestamps and TTL."""
-    lease_id = _lease_id(request)
+    lease_id = _parse_lease_id(request)
     lease = engine.parts.leases.get(lease_id)
     if lease is None:
         raise BadRequest("invalid lease")
@@ -45,11 +45,11 @@ async def list_leases(engine: "SystemEngine", request: Request) -> Response | No
     """List the lease IDs and prefixes one level below a prefix."""
     prefix = request.get("prefix", "")
     if prefix and "prefix" in request.data:
-        _require_list(engine, request, f"sys/leases/lookup/{prefix.strip('/')}/")
+        _require_list_permission(engine, request, f"sys/leases/lookup/{prefix.strip('/')}/")
     return listing(engine.parts.leases.list_page(prefix, *request.page))
 
 
-def _require_list(engine: "SystemEngine", request: Request, path: str) -> None:
+def _require_list_permission(engine: "SystemEngine", request: Request, path: str) -> None:
     """Authorize the path that is equivalent to a prefix passed in the query. Raises PolicyDenied."""
     if request.auth is None:
         raise PolicyDenied
@@ -62,7 +62,7 @@ async def renew(engine: "SystemEngine", request: Request) -> Response | None:
     """Renew a secret's lease."""
     increment = max(0.0, request.get("increment", 0.0))
     return await engine.parts.leases.renew(
-        _lease_id(request),
+        _parse_lease_id(request),
         increment,
         engine.parts.secrets.renew,
         engine.parts.router.limits,
@@ -72,7 +72,7 @@ async def renew(engine: "SystemEngine", request: Request) -> Response | None:
 
 async def revoke(engine: "SystemEngine", request: Request) -> Response | None:
     """Revoke a lease, synchronously or in the background."""
-    lease_id = _lease_id(request)
+    lease_id = _parse_lease_id(request)
     if request.get("sync", True):
         await engine.parts.leases.revoke(lease_id)
         return None
@@ -83,13 +83,13 @@ async def revoke(engine: "SystemEngine", request: Request) -> Response | None:
 async def revoke_prefix(engine: "SystemEngine", request: Request) -> Response | None:
     """Revoke every lease below a prefix."""
     is_sync = request.get("sync", True)
-    await engine.parts.leases.revoke_prefix(_prefix(request), sync=is_sync)
+    await engine.parts.leases.revoke_prefix(_parse_prefix(request), sync=is_sync)
     return None if is_sync else Response(status=202)
 
 
 async def revoke_force(engine: "SystemEngine", request: Request) -> None:
     """Revoke every lease below a prefix, and delete it even if its engine fails."""
-    await engine.parts.leases.revoke_prefix(_prefix(request), force=True)
+    await engine.parts.leases.revoke_prefix(_parse_prefix(request), force=True)
 
 
 async def tidy(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
@@ -111,7 +111,7 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
     """List the irrevocable leases with their revocation errors."""
     if request.get("type", "").lower() != "irrevocable":
         return None
-    limit = _limit(request)
+    limit = _parse_limit(request)
     found = engine.parts.leases.irrevocable(-1 if limit is None else limit + 1)
     shown = found if limit is None else found[:limit]
     total = sum(engine.parts.leases.count_irrevocable().values())
@@ -120,7 +120,7 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
     return Response(data={"lease_count": total, "leases": leases}, warnings=warnings)
 
 
-def _limit(request: Request) -> int | None:
+def _parse_limit(request: Request) -> int | None:
     """Parse the `limit` parameter. Return None for no limit."""
     text = request.get("limit", "")
     if not text:
@@ -132,7 +132,7 @@ def _limit(request: Request) -> int | None:
     return int(text)
 
 
-def _lease_id(request: Request) -> str:
+def _parse_lease_id(request: Request) -> str:
     """Return the lease ID. One in the URL takes precedence, because that is the path the ACL authorized."""
     lease_id: str = request.get("url_lease_id", "") or request.get("lease_id", "")
     if not lease_id:
@@ -140,7 +140,7 @@ def _lease_id(request: Request) -> str:
     return lease_id
 
 
-def _prefix(request: Request) -> str:
+def _parse_prefix(request: Request) -> str:
     prefix: str = request.get("prefix", "")
     if not prefix.strip("/"):
         # An empty prefix would revoke every lease in the cluster, including that of the caller's token.

@@ -60,7 +60,7 @@ async def disable(engine: "SystemEngine", request: Request) -> None:
         await engine.core.moves.disable(mount)
 
 
-def _find_tunable(parts: Parts, path: str) -> Mount:
+def _find_tunable_mount(parts: Parts, path: str) -> Mount:
     mount = parts.mounts.get(path)
     if mount is None:
         raise BadRequest(f'cannot fetch sysview for path "{path}"')
@@ -69,13 +69,13 @@ def _find_tunable(parts: Parts, path: str) -> Mount:
 
 async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response:
     """Read the effective settings of a mount."""
-    mount = _find_tunable(engine.parts, f"{prefix}{request.get('path')}/")
+    mount = _find_tunable_mount(engine.parts, f"{prefix}{request.get('path')}/")
     return Response(data=describe_tune(engine.parts, mount), flat=True)
 
 
 async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
     """Change the settings that the request names. Nothing is written if they are unchanged."""
-    mount = _find_tunable(engine.parts, f"{prefix}{request.get('path')}/")
+    mount = _find_tunable_mount(engine.parts, f"{prefix}{request.get('path')}/")
     tuned = tune_mount(engine.parts, mount, request.fields)
     if tuned != mount:
         await engine.core.moves.tune(mount, tuned)
@@ -100,7 +100,7 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
     given_from, given_to = request.get("from", ""), request.get("to", "")
     if not given_from or not given_to:
         raise BadRequest("both 'from' and 'to' path must be specified as a string")
-    source, target = (_move_path(path) for path in (given_from, given_to))
+    source, target = (_normalize_remount_path(path) for path in (given_from, given_to))
     for path, word in ((source, "from"), (target, "to")):
         if path in PROTECTED or path.startswith(("sys/", "cubbyhole/", "identity/", "audit/")) or path == "auth/token/":
             raise BadRequest(f'cannot remount "{path}"' if word == "from" else f'cannot remount to "{path}"')
@@ -120,7 +120,7 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
     return response
 
 
-def _move_path(path: str) -> str:
+def _normalize_remount_path(path: str) -> str:
     cleaned = path.strip("/")
     is_auth = cleaned.startswith("auth/")
     return mount_path(cleaned.removeprefix("auth/"), is_auth=is_auth)

@@ -56,7 +56,7 @@ def document(parts: Parts, mount_paths: tuple[str, ...], *, generic_mount_paths:
         described.add(variable_of(mount))
         declared = parts.router.of(mount).table.paths
         for path in (*direct.PATHS, *declared) if mount_path == "sys/" else declared:
-            _add(written, mount, path, generic=generic_mount_paths)
+            _add_path(written, mount, path, generic=generic_mount_paths)
     return {
         "openapi": "3.0.2",
         "info": {
@@ -104,7 +104,7 @@ class _Written:
         return name
 
 
-def _add(written: _Written, mount: Mount, path: Path, *, generic: bool) -> None:
+def _add_path(written: _Written, mount: Mount, path: Path, *, generic: bool) -> None:
     prefix, variable = mount.path, None
     if generic and mount.path not in {"sys/", "cubbyhole/", "identity/", "auth/token/"}:
         variable = variable_of(mount)
@@ -115,9 +115,9 @@ def _add(written: _Written, mount: Mount, path: Path, *, generic: bool) -> None:
     fields = path.all_fields
     captures = path.captures
     item["description"] = path.help
-    item["parameters"] = [_parameter(name, fields[name], "path") for name in captures]
+    item["parameters"] = [_describe_parameter(name, fields[name], "path") for name in captures]
     if variable is not None:
-        item["parameters"].append(_mount_parameter(variable, mount))
+        item["parameters"].append(_describe_mount_parameter(variable, mount))
     if path.sudo:
         item["x-vault-sudo"] = True
     if path.unauthenticated:
@@ -129,18 +129,20 @@ def _add(written: _Written, mount: Mount, path: Path, *, generic: bool) -> None:
     if path.exists is not None:
         item["x-vault-createSupported"] = True
     for operation, verb in _VERBS.items():
-        if path.handler(operation) is None or (verb in item and operation is Operation.LIST and _note_list(item)):
+        if path.handler(operation) is None or (
+            verb in item and operation is Operation.LIST and _add_list_parameter(item)
+        ):
             continue
-        item[verb] = _operation(written, mount, path, operation, verb)
+        item[verb] = _describe_operation(written, mount, path, operation, verb)
 
 
-def _note_list(item: dict[str, Any]) -> bool:
+def _add_list_parameter(item: dict[str, Any]) -> bool:
     """Add an optional `list` parameter to the GET of a path that supports both read and list. Return True."""
-    item["get"]["parameters"].append(_list_parameter(required=False))
+    item["get"]["parameters"].append(_describe_list_parameter(required=False))
     return True
 
 
-def _list_parameter(*, required: bool) -> dict[str, Any]:
+def _describe_list_parameter(*, required: bool) -> dict[str, Any]:
     schema = {"type": "string", "enum": ["true"]} if required else {"type": "string"}
     return {
         "name": "list",
@@ -151,23 +153,23 @@ def _list_parameter(*, required: bool) -> dict[str, Any]:
     }
 
 
-def _mount_parameter(variable: str, mount: Mount) -> dict[str, Any]:
+def _describe_mount_parameter(variable: str, mount: Mount) -> dict[str, Any]:
     default = mount.path.removeprefix("auth/").rstrip("/")
     schema = {"type": "string", "default": default}
     return {"name": variable, "in": "path", "description": "Path of the mount.", "required": True, "schema": schema}
 
 
-def _parameter(name: str, declared: Field, where: str) -> dict[str, Any]:
+def _describe_parameter(name: str, declared: Field, where: str) -> dict[str, Any]:
     return {
         "name": name,
         "in": where,
         "description": declared.description,
         "required": where == "path" or declared.required,
-        "schema": _schema(declared, described=False),
+        "schema": _build_schema(declared, described=False),
     }
 
 
-def _schema(declared: Field, *, described: bool = True) -> dict[str, Any]:
+def _build_schema(declared: Field, *, described: bool = True) -> dict[str, Any]:
     schema = dict(declared.schema)
     if described and declared.description:
         schema["description"] = declared.description
@@ -186,9 +188,9 @@ def _schema(declared: Field, *, described: bool = True) -> dict[str, Any]:
     return schema
 
 
-def _operation(written: _Written, mount: Mount, path: Path, operation: Operation, verb: str) -> dict[str, Any]:
+def _describe_operation(written: _Written, mount: Mount, path: Path, operation: Operation, verb: str) -> dict[str, Any]:
     fields, captures = path.all_fields, path.captures
-    ours = _identifier(mount, path, operation)
+    ours = _build_operation_id(mount, path, operation)
     name = written.name(name_of(mount, path.pattern, verb), ours)
     body = {name: field for name, field in fields.items() if name not in captures and not field.query}
     # A read or delete that shares its handler with the update takes the same fields from the query.
@@ -199,20 +201,20 @@ def _operation(written: _Written, mount: Mount, path: Path, operation: Operation
         "x-strongroom-id": ours,
         "summary": path.help,
         "tags": ["auth" if mount.is_auth else "system" if mount.path == "sys/" else "secrets"],
-        "parameters": [_parameter(name, field, "query") for name, field in query.items()],
+        "parameters": [_describe_parameter(name, field, "query") for name, field in query.items()],
         "responses": {"200": {"description": "OK"}, "204": {"description": "Done, with nothing to say."}, **_ERRORS},
     }
     if path.answer and operation is (Operation.UPDATE if path.read is None else Operation.READ):
-        answer_name = written.body(name, "Response", {n: _schema(f) for n, f in path.answer.items()})
+        answer_name = written.body(name, "Response", {n: _build_schema(f) for n, f in path.answer.items()})
         content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{answer_name}"}}}
         found["responses"]["200"] = {"description": "The `data` of the answer.", "content": content}
     if path.unauthenticated:
         found["security"] = []
     if operation is Operation.LIST:
-        found["parameters"].append(_list_parameter(required=True))
+        found["parameters"].append(_describe_list_parameter(required=True))
     if operation in {Operation.UPDATE, Operation.PATCH}:
         required = [name for name, field in body.items() if field.required]
-        body_name = written.body(name, "Request", {n: _schema(f) for n, f in body.items()}, required)
+        body_name = written.body(name, "Request", {n: _build_schema(f) for n, f in body.items()}, required)
         kind = "application/merge-patch+json" if operation is Operation.PATCH else "application/json"
         content = {kind: {"schema": {"$ref": f"#/components/schemas/{body_name}"}}}
         content |= {name: {"schema": {"type": "string", "format": "binary"}} for name in sorted(path.bodies)}
@@ -220,6 +222,6 @@ def _operation(written: _Written, mount: Mount, path: Path, operation: Operation
     return found
 
 
-def _identifier(mount: Mount, path: Path, operation: Operation) -> str:
+def _build_operation_id(mount: Mount, path: Path, operation: Operation) -> str:
     words = re.sub(r"[^0-9A-Za-z]+", "-", f"{mount.path}{path.pattern}").strip("-")
     return f"{words}-{operation.value}"

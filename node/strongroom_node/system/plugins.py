@@ -28,10 +28,10 @@ async def catalog(engine: "SystemEngine", _request: Request) -> Response:
 
 async def names(engine: "SystemEngine", request: Request) -> Response | None:
     """List the plugins of one type."""
-    return listing(engine.parts.plugins.names(_kind(request)))
+    return listing(engine.parts.plugins.names(_parse_plugin_type(request)))
 
 
-def _kind(request: Request) -> str:
+def _parse_plugin_type(request: Request) -> str:
     kind: str = request.get("type")
     if kind not in KINDS:
         raise BadRequest(f'"{kind[:64]}" is not a supported plugin type')
@@ -41,7 +41,7 @@ def _kind(request: Request) -> str:
 async def read(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a plugin's catalog entry."""
     name = request.get("name")
-    if name not in engine.parts.plugins.names(_kind(request)):
+    if name not in engine.parts.plugins.names(_parse_plugin_type(request)):
         return None
     return Response(
         data={
@@ -76,7 +76,7 @@ async def reload(engine: "SystemEngine", request: Request) -> Response:
 async def reload_plugin(engine: "SystemEngine", request: Request) -> Response:
     """Recreate the engines of one plugin, and warn if there is no such plugin."""
     response = Response(data={"reload_id": request.id})
-    if request.get("name") in engine.parts.plugins.names(_kind(request)):
+    if request.get("name") in engine.parts.plugins.names(_parse_plugin_type(request)):
         engine.parts.router.forget()
     else:
         response.warn("no plugins were reloaded")

@@ -25,19 +25,19 @@ _sampling = asyncio.Lock()
 """Held during CPU profiling, because concurrent profilers would measure each other."""
 
 
-async def _goroutines(_request: Request) -> Profile:
+async def _profile_tasks(_request: Request) -> Profile:
     return samples.running_stacks()
 
 
-async def _threads(_request: Request) -> Profile:
+async def _profile_threads(_request: Request) -> Profile:
     return samples.thread_stacks()
 
 
-async def _objects(_request: Request) -> Profile:
+async def _profile_heap(_request: Request) -> Profile:
     return await asyncio.to_thread(samples.objects)
 
 
-async def _processor(request: Request) -> Profile:
+async def _profile_cpu(request: Request) -> Profile:
     seconds = request.get("seconds") or SECONDS
     if not 1 <= seconds <= SECONDS_MAX:
         raise BadRequest(f"seconds must be from 1 to {SECONDS_MAX}")
@@ -52,11 +52,11 @@ async def _processor(request: Request) -> Profile:
 
 
 _KINDS: Final[dict[str, tuple[str, Callable[[Request], Awaitable[Profile]]]]] = {
-    "allocs": ("Objects in memory by type; the same as heap.", _objects),
-    "goroutine": ("Stacks of all tasks and threads.", _goroutines),
-    "heap": ("Objects in memory by type.", _objects),
-    "profile": ("Stacks that use the processor, for 30 seconds or as many as are asked for.", _processor),
-    "threadcreate": ("Stacks of all threads.", _threads),
+    "allocs": ("Objects in memory by type; the same as heap.", _profile_heap),
+    "goroutine": ("Stacks of all tasks and threads.", _profile_tasks),
+    "heap": ("Objects in memory by type.", _profile_heap),
+    "profile": ("Stacks that use the processor, for 30 seconds or as many as are asked for.", _profile_cpu),
+    "threadcreate": ("Stacks of all threads.", _profile_threads),
 }
 
 
@@ -67,7 +67,7 @@ async def index(_engine: "SystemEngine", _request: Request) -> Response:
     return Response(raw=Answer(200, text.encode(), "text/plain; charset=utf-8"))
 
 
-def _path(name: str) -> Path:
+def _declare_path(name: str) -> Path:
     summary, take = _KINDS[name]
 
     async def read(_engine: "SystemEngine", request: Request) -> Response:
@@ -77,12 +77,12 @@ def _path(name: str) -> Path:
         return Response(raw=Answer(200, as_pprof(profile, time.time_ns()), "application/octet-stream"))
 
     fields = {"debug": Int("1 for text.", query=True)}
-    if take is _processor:
+    if take is _profile_cpu:
         fields["seconds"] = Int(f"How long to look, at most {SECONDS_MAX}.", query=True)
     return Path(f"pprof/{name}", fields=fields, read=read, where=Where.OWN, help=summary)
 
 
 PATHS = (
     Path("pprof", read=index, where=Where.OWN, help="List the profiles that can be taken."),
-    *map(_path, _KINDS),
+    *map(_declare_path, _KINDS),
 )

@@ -50,7 +50,7 @@ async def write(engine: "SystemEngine", request: Request) -> None:
     if rate <= 0:
         raise BadRequest("'rate' is invalid")
     interval = request.get("interval") or 1.0
-    path = _mounted_path(engine, request.get("path", ""))
+    path = _normalize_quota_path(engine, request.get("path", ""))
     role = request.get("role", "")
     if role and not _has_roles(engine, path):
         raise BadRequest("'role' needs the path of an auth method that has roles: approle, jwt, oidc or kubernetes")
@@ -77,7 +77,7 @@ def _has_roles(engine: "SystemEngine", path: str) -> bool:
     return route is not None and route.type.role_of_login is not None
 
 
-def _mounted_path(engine: "SystemEngine", path: str) -> str:
+def _normalize_quota_path(engine: "SystemEngine", path: str) -> str:
     """Return a quota's canonical path; a mount path gets a trailing slash. Raises BadRequest if no mount matches."""
     if not path:
         return ""

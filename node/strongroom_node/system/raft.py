@@ -24,7 +24,7 @@ def cluster_of(engine: "SystemEngine") -> Cluster:
     return cluster
 
 
-def _server_id(request: Request) -> str:
+def _parse_server_id(request: Request) -> str:
     server_id = str(request.get("server_id", ""))
     if not server_id:
         raise BadRequest("no server id provided")
@@ -43,7 +43,7 @@ async def ha_status(engine: "SystemEngine", _request: Request) -> Response:
 
 async def remove_peer(engine: "SystemEngine", request: Request) -> Response | None:
     """Remove a node. It stops serving, and can rejoin only with an empty storage directory."""
-    node_id = _server_id(request)
+    node_id = _parse_server_id(request)
     if await cluster_of(engine).membership.remove(node_id):
         return None
     return done_with_warning(f'"{node_id[:128]}" is no member of the cluster: nobody was removed')
@@ -51,23 +51,23 @@ async def remove_peer(engine: "SystemEngine", request: Request) -> Response | No
 
 async def promote(engine: "SystemEngine", request: Request) -> None:
     """Make a non-voter eligible to become a voter."""
-    await cluster_of(engine).membership.promote(_server_id(request))
+    await cluster_of(engine).membership.promote(_parse_server_id(request))
 
 
 async def demote(engine: "SystemEngine", request: Request) -> None:
     """Make a node a permanent non-voter."""
-    await cluster_of(engine).membership.demote(_server_id(request))
+    await cluster_of(engine).membership.demote(_parse_server_id(request))
 
 
 async def challenge(engine: "SystemEngine", request: Request) -> Response:
     """Issue the challenge that a joining node must decrypt."""
-    return Response(data=cluster_of(engine).admission.challenge(_server_id(request)))
+    return Response(data=cluster_of(engine).admission.challenge(_parse_server_id(request)))
 
 
 async def answer(engine: "SystemEngine", request: Request) -> Response:
     """Admit a node that has decrypted its challenge."""
     candidate = Candidate(
-        _server_id(request),
+        _parse_server_id(request),
         str(request.get("cluster_addr", "")),
         bool(request.get("non_voter")),
         int(request.get("format", OLDEST)),

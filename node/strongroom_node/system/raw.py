@@ -29,7 +29,7 @@ PROTECTED = (
 """Key material that is never exposed. With it, a caller with read access could forge tokens or join the cluster."""
 
 
-def _path(engine: "SystemEngine", request: Request) -> str:
+def _require_accessible_path(engine: "SystemEngine", request: Request) -> str:
     if not engine.parts.config.raw_endpoint:
         raise UnsupportedPath
     path: str = request.get("path", "")
@@ -40,7 +40,7 @@ def _path(engine: "SystemEngine", request: Request) -> str:
 
 async def read(engine: "SystemEngine", request: Request) -> Response | None:
     """Read an entry. Binary values require `encoding=base64`."""
-    value = engine.parts.barrier.whole.get(_path(engine, request))
+    value = engine.parts.barrier.whole.get(_require_accessible_path(engine, request))
     if value is None:
         return None
     if request.get("encoding") == "base64":
@@ -53,15 +53,15 @@ async def read(engine: "SystemEngine", request: Request) -> Response | None:
 
 async def write(engine: "SystemEngine", request: Request) -> None:
     """Write an entry without validating its value."""
-    path = _path(engine, request)
+    path = _require_accessible_path(engine, request)
     text = str(request.get("value", ""))
-    value = _decoded(text) if request.get("encoding") == "base64" else text.encode()
+    value = _decode_base64(text) if request.get("encoding") == "base64" else text.encode()
     with engine.parts.barrier.whole.transaction() as tx:
         tx.put(path, value)
     await tx.commit()
 
 
-def _decoded(text: str) -> bytes:
+def _decode_base64(text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
     except ValueError as error:
@@ -70,7 +70,7 @@ def _decoded(text: str) -> bytes:
 
 async def delete(engine: "SystemEngine", request: Request) -> None:
     """Delete one entry."""
-    path = _path(engine, request)
+    path = _require_accessible_path(engine, request)
     with engine.parts.barrier.whole.transaction() as tx:
         tx.delete(path)
     await tx.commit()
@@ -78,7 +78,7 @@ async def delete(engine: "SystemEngine", request: Request) -> None:
 
 async def names(engine: "SystemEngine", request: Request) -> Response | None:
     """List the keys below a prefix."""
-    path = _path(engine, request)
+    path = _require_accessible_path(engine, request)
     folder = path if not path or path.endswith("/") else path + "/"
     return listing(engine.parts.barrier.whole.list_page(folder, request.get("after", ""), 1000))
 

@@ -44,18 +44,18 @@ async def settings(engine: "SystemEngine", request: Request) -> Response:
     found: dict[str, Any] = {}
     warnings: list[str] = []
     number, readable, last = 0, 0, ""
-    async for route, path, name in _places(router, _place(router, after) if after else None):
+    async for route, path, name in _iter_settings(router, _place(router, after) if after else None):
         number += 1
         if number % SLICE == 0:
             await asyncio.sleep(0)
-        whole = route.mount.path + _filled(path, name)
-        if not _may_read(router, acl, path, whole):
+        whole = route.mount.path + _fill_pattern(path, name)
+        if not _is_read_allowed(router, acl, path, whole):
             continue
         if readable == limit:
             return Response(data={"settings": found, "after": last}, warnings=warnings)
         readable, last = readable + 1, whole
         try:
-            shown = await _shown(route, path, name, request)
+            shown = await _read_setting(route, path, name, request)
         except (FrameInvalid, msgspec.DecodeError):
             warnings.append(f"{last} is left out: its record is damaged")
             continue
@@ -64,7 +64,7 @@ async def settings(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"settings": found}, warnings=warnings)
 
 
-async def _places(router: Router, after: Place | None) -> AsyncIterator[tuple[Route, Path, str]]:
+async def _iter_settings(router: Router, after: Place | None) -> AsyncIterator[tuple[Route, Path, str]]:
     """Yield all settings in order, starting after the given position."""
     for route in sorted(router.all(), key=lambda route: route.mount.path):
         for number, path in enumerate(route.table.paths):
@@ -72,7 +72,7 @@ async def _places(router: Router, after: Place | None) -> AsyncIterator[tuple[Ro
                 continue
             if after is not None and (route.mount.path, number) < after[:2]:
                 continue
-            for name in await _names(route, path):
+            for name in await _list_setting_names(route, path):
                 if after is None or Place(route.mount.path, number, name) > after:
                     yield route, path, name
 
@@ -86,7 +86,7 @@ def _place(router: Router, whole: str) -> Place:
     return Place(route.mount.path, route.table.paths.index(found[0]), next(iter(found[1].values()), ""))
 
 
-async def _names(route: Route, path: Path) -> list[str]:
+async def _list_setting_names(route: Route, path: Path) -> list[str]:
     """Return the sorted names of the settings at a path, or one empty name if the path has no parameter."""
     if not path.captures:
         return [""]
@@ -98,11 +98,11 @@ async def _names(route: Route, path: Path) -> list[str]:
     return sorted(name for name in names if not name.endswith("/"))
 
 
-def _filled(path: Path, name: str) -> str:
+def _fill_pattern(path: Path, name: str) -> str:
     return path.pattern.rpartition("{")[0] + name if name else path.pattern
 
 
-def _may_read(router: Router, acl: ACL, path: Path, whole: str) -> bool:
+def _is_read_allowed(router: Router, acl: ACL, path: Path, whole: str) -> bool:
     spelling = router.spelling(whole)
     if spelling is not None:
         acl, whole = acl.spelled(spelling), spelling.one(whole)
@@ -110,9 +110,9 @@ def _may_read(router: Router, acl: ACL, path: Path, whole: str) -> bool:
     return decision.allowed and (decision.sudo or not path.sudo)
 
 
-async def _shown(route: Route, path: Path, name: str, asking: Request) -> dict[str, Any] | None:
+async def _read_setting(route: Route, path: Path, name: str, asking: Request) -> dict[str, Any] | None:
     """Read a setting and return its declared, non-secret fields, or None if the read fails or returns nothing."""
-    relative = _filled(path, name)
+    relative = _fill_pattern(path, name)
     request = Request(
         Operation.READ,
         route.mount.path + relative,

@@ -29,15 +29,15 @@ async def save(engine: "SystemEngine", _request: Request) -> Response:
 
 async def restore(engine: "SystemEngine", request: Request) -> None:
     """Restore a snapshot, which must have been taken under the cluster's current keys."""
-    await _restore(engine, request, is_forced=False)
+    await _restore_snapshot(engine, request, is_forced=False)
 
 
 async def restore_forced(engine: "SystemEngine", request: Request) -> None:
     """Restore a snapshot, even one that was taken under different keys."""
-    await _restore(engine, request, is_forced=True)
+    await _restore_snapshot(engine, request, is_forced=True)
 
 
-async def _restore(engine: "SystemEngine", request: Request, *, is_forced: bool) -> None:
+async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forced: bool) -> None:
     archives = archives_of(engine)
     if request.upload is None:
         raise BadRequest("no snapshot given: it is the body of the request")

@@ -68,16 +68,18 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
         request.is_allowed = False
         raise PolicyDenied
-    look = partial(_look, engine.parts, _Caller(request.token, request.remote_address), known)
-    waiting = Waiting(watchers, request.token, seconds, look, partial(_encode, request.id), size=sum(map(len, known)))
+    look = partial(_poll_paths, engine.parts, _Caller(request.token, request.remote_address), known)
+    waiting = Waiting(
+        watchers, request.token, seconds, look, partial(_encode_response, request.id), size=sum(map(len, known))
+    )
     return Response(stream=Stream(waiting, JSON))
 
 
-def _encode(request_id: str, answer: Answer) -> bytes:
+def _encode_response(request_id: str, answer: Answer) -> bytes:
     return msgspec.json.encode(envelope(request_id, Response(data=answer)))
 
 
-def _look(parts: Parts, caller: _Caller, known: Known) -> Answer | None:
+def _poll_paths(parts: Parts, caller: _Caller, known: Known) -> Answer | None:
     """Compute the result from the current state and the token's current permissions."""
     entry = parts.tokens.lookup(caller.token)
     is_known = entry is not None and (not entry.bound_cidrs or address_in(caller.address, entry.bound_cidrs))
@@ -88,10 +90,10 @@ def _look(parts: Parts, caller: _Caller, known: Known) -> Answer | None:
         acl = parts.rights.of(entry, policies, at_once=False)
     except PolicyUnread:
         return nothing(POLICIES_CHANGED)
-    return answer_of(known, {path: _index(parts, acl, path) for path in known})
+    return answer_of(known, {path: _look_up_index(parts, acl, path) for path in known})
 
 
-def _index(parts: Parts, acl: ACL, path: str) -> int | str:
+def _look_up_index(parts: Parts, acl: ACL, path: str) -> int | str:
     """Return the index of a path's record, or the reason for denial, which does not reveal whether it exists."""
     try:
         route, spelling = parts.router.find(path), parts.router.spelling(path)

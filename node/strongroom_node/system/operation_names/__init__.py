@@ -13,15 +13,15 @@ _PARAMETER: Final = re.compile(r"\{[^}]*\}")
 def name_of(mount: Mount, pattern: str, verb: str) -> str:
     """Return Vault's operation ID for a mount-relative path pattern, or an empty string if Vault has none."""
     below = _PARAMETER.sub("{}", pattern).rstrip("/")
-    return _names().get((f"{_place(mount)}/{below}".rstrip("/"), verb), "")
+    return _load_names().get((f"{_get_table_prefix(mount)}/{below}".rstrip("/"), verb), "")
 
 
 def variable_of(mount: Mount) -> str:
     """Return the name of the path parameter that replaces the mount path in a generic document."""
-    return f"{_place(mount).removeprefix('auth/')}_mount_path"
+    return f"{_get_table_prefix(mount).removeprefix('auth/')}_mount_path"
 
 
-def _place(mount: Mount) -> str:
+def _get_table_prefix(mount: Mount) -> str:
     """Return the mount's prefix in the name tables: its type, including the version for `kv`."""
     kind = f"kv_v{(mount.options or {}).get('version', '1')}" if mount.type == "kv" else mount.type
     fixed = {"system": "sys", "token": "auth/token"}
@@ -29,7 +29,7 @@ def _place(mount: Mount) -> str:
 
 
 @cache
-def _names() -> dict[tuple[str, str], str]:
+def _load_names() -> dict[tuple[str, str], str]:
     """Parse the operation IDs, keyed by path and HTTP method.
 
     Each line is a path followed by `verb=name` pairs. An indented line continues the previous one.
