@@ -20,10 +20,10 @@ def watch_audit(auditing: "Auditing", metrics: Metrics) -> None:
         ("audit.log_response_failure", WatchedCounter(lambda: broker.responses_lost)),
         ("audit.spool.write", WatchedSummary(auditing.writer.write_seconds, _MILLISECONDS)),
     ]
-    metrics.readings.append(lambda: _readings(auditing))
+    metrics.readings.append(lambda: _collect_readings(auditing))
 
 
-def _readings(auditing: "Auditing") -> Iterator[Reading]:
+def _collect_readings(auditing: "Auditing") -> Iterator[Reading]:
     yield Reading("audit.spool.bytes", auditing.spool.size)
     for feeder in auditing.feeders:
         yield Reading("audit.device.lag", feeder.lag_seconds, (("device", feeder.path),))

@@ -47,18 +47,18 @@ def watch_consensus(cluster: Cluster, is_active: Callable[[], bool], metrics: Me
     metrics.watched += [(name, WatchedSummary(ring, _MILLISECONDS)) for name, ring in times.items()]
     metrics.watched.append(("raft.apply.writes", WatchedSummary(store.group.batches)))
     metrics.watched += [(name, WatchedCounter(read)) for name, read in counts.items()]
-    metrics.readings.append(lambda: _readings(cluster, store, is_active()))
+    metrics.readings.append(lambda: _collect_readings(cluster, store, is_active()))
 
 
-def _readings(cluster: Cluster, store: RaftStore, is_active: bool) -> Iterator[Reading]:
+def _collect_readings(cluster: Cluster, store: RaftStore, is_active: bool) -> Iterator[Reading]:
     """Yield the readings for one scrape. All but the snapshot metrics are also available while sealed."""
     log = store.log
     yield Reading("ha.rpc.client.forward.in_flight", store.peering.forwarded_waiting)
     yield Reading("ha.rpc.server.forward.in_flight", store.peering.forwarded_running)
     yield Reading("raft.apply.waiting", store.group.waiting)
-    yield Reading("raft.commitNumLogs", _newest(log.stats.apply_entries))
+    yield Reading("raft.commitNumLogs", _get_latest_value(log.stats.apply_entries))
     yield Reading("raft.disk.full", 1.0 if log.core.space.room else 0.0)
-    yield Reading("raft.leader.dispatchNumLogs", _newest(log.stats.sync_entries))
+    yield Reading("raft.leader.dispatchNumLogs", _get_latest_value(log.stats.sync_entries))
     yield Reading("raft.peers", len(log.members.addresses))
     yield Reading("raft_storage.stats.commit_index", log.core.raft.commit_index)
     yield Reading("raft_storage.stats.fsm_pending", max(0, log.core.raft.commit_index - log.applied_index))
@@ -70,12 +70,12 @@ def _readings(cluster: Cluster, store: RaftStore, is_active: bool) -> Iterator[R
         yield Reading("raft.transport.sent.bytes", traffic.bytes_sent, labels)
         yield Reading("raft.transport.sent.messages", traffic.messages_sent, labels)
     if is_active:
-        yield from _of_members(cluster, store)
+        yield from _collect_member_readings(cluster, store)
     if not store.barrier.is_sealed:
         yield from of_snapshots(cluster.auto_snapshots)
 
 
-def _of_members(cluster: Cluster, store: RaftStore) -> Iterable[Reading]:
+def _collect_member_readings(cluster: Cluster, store: RaftStore) -> Iterable[Reading]:
     """Yield the follower and autopilot readings, which only the active node has."""
     last_index = store.log.last_index
     for peer in store.log.peers():
@@ -108,6 +108,6 @@ def of_snapshots(schedules: AutoSnapshots) -> Iterable[Reading]:
         yield Reading("autosnapshots.total.snapshot.size", size, labels)
 
 
-def _newest(ring: Ring) -> float:
+def _get_latest_value(ring: Ring) -> float:
     values = ring.newest(1)
     return values[0] if values else 0.0

@@ -49,15 +49,15 @@ def prometheus_text(families: Iterable[Family]) -> str:
     lines: list[str] = []
     for family in sorted(families, key=lambda family: family.name):
         name = flat_name(family.name)
-        lines += [f"# HELP {name} {_help(family.help)}", f"# TYPE {name} {family.kind}"]
+        lines += [f"# HELP {name} {_escape_help(family.help)}", f"# TYPE {name} {family.kind}"]
         for point in family.points:
             if family.kind != "summary":
-                lines.append(f"{name}{_labels(point.labels)} {_number(point.value)}")
+                lines.append(f"{name}{_format_labels(point.labels)} {_format_number(point.value)}")
                 continue
             for at, value in zip(QUANTILES, point.quantiles, strict=True):
-                lines.append(f"{name}{_labels((*point.labels, ('quantile', f'{at}')))} {_number(value)}")
-            lines.append(f"{name}_sum{_labels(point.labels)} {_number(point.value)}")
-            lines.append(f"{name}_count{_labels(point.labels)} {point.count}")
+                lines.append(f"{name}{_format_labels((*point.labels, ('quantile', f'{at}')))} {_format_number(value)}")
+            lines.append(f"{name}_sum{_format_labels(point.labels)} {_format_number(point.value)}")
+            lines.append(f"{name}_count{_format_labels(point.labels)} {point.count}")
     return "\n".join(lines) + "\n"
 
 
@@ -70,9 +70,9 @@ def json_summary(families: Iterable[Family], at: float) -> bytes:
         for point in family.points:
             labels = dict(point.labels)
             if family.kind == "gauge":
-                gauges.append({"Name": family.name, "Value": _plain(point.value), "Labels": labels})
+                gauges.append({"Name": family.name, "Value": _convert_to_json_number(point.value), "Labels": labels})
             elif point.interval.count:
-                made = _aggregate(family.name, point.interval, labels)
+                made = _format_aggregate(family.name, point.interval, labels)
                 (counters if family.kind == "counter" else samples).append(made)
     moment = datetime.fromtimestamp(at - at % INTERVAL_SECONDS, UTC)
     body = {
@@ -85,7 +85,7 @@ def json_summary(families: Iterable[Family], at: float) -> bytes:
     return json.dumps(body).encode()
 
 
-def _aggregate(name: str, interval: Interval, labels: dict[str, str]) -> dict[str, Any]:
+def _format_aggregate(name: str, interval: Interval, labels: dict[str, str]) -> dict[str, Any]:
     return {
         "Name": name,
         "Count": interval.count,
@@ -99,28 +99,28 @@ def _aggregate(name: str, interval: Interval, labels: dict[str, str]) -> dict[st
     }
 
 
-def _labels(labels: Labels) -> str:
+def _format_labels(labels: Labels) -> str:
     if not labels:
         return ""
-    inner = ",".join(f'{_OUTSIDE.sub("_", name)}="{_escaped(value)}"' for name, value in labels)
+    inner = ",".join(f'{_OUTSIDE.sub("_", name)}="{_escape_label_value(value)}"' for name, value in labels)
     return f"{{{inner}}}"
 
 
-def _escaped(value: str) -> str:
+def _escape_label_value(value: str) -> str:
     return value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
 
 
-def _help(text: str) -> str:
+def _escape_help(text: str) -> str:
     return text.replace("\\", r"\\").replace("\n", r"\n")
 
 
-def _plain(value: float) -> float | int | None:
+def _convert_to_json_number(value: float) -> float | int | None:
     if math.isnan(value) or math.isinf(value):
         return None
     return int(value) if value == int(value) else value
 
 
-def _number(value: float) -> str:
+def _format_number(value: float) -> str:
     if math.isnan(value):
         return "NaN"
     if math.isinf(value):

@@ -33,7 +33,7 @@ class Following:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield chunks, each with all lines logged since the previous one."""
-        self._leave = self._log.tap(self._hear, self._level)
+        self._leave = self._log.tap(self._buffer_entry, self._level)
         self._changed()
         yield b""  # start the response immediately
         while True:
@@ -42,7 +42,7 @@ class Following:
                 async with asyncio.timeout(SILENCE_SECONDS):
                     await self._arrived.wait()
             self._arrived.clear()
-            yield self._take()
+            yield self._drain_buffer()
 
     def close(self) -> None:
         """Unsubscribe from the log."""
@@ -51,7 +51,7 @@ class Following:
             self._leave = None
             self._changed()
 
-    def _hear(self, entry: Entry) -> None:
+    def _buffer_entry(self, entry: Entry) -> None:
         """Buffer a line, or count it as dropped if the buffer is full. May be called from any thread."""
         count = len(self._lines)
         if count >= LINES_MAX:
@@ -65,5 +65,5 @@ class Following:
         with suppress(RuntimeError):  # the loop is closed, so there is no reader
             self._loop.call_soon_threadsafe(self._arrived.set)
 
-    def _take(self) -> bytes:
+    def _drain_buffer(self) -> bytes:
         return "".join(self._lines.popleft() for _ in range(len(self._lines))).encode(errors="backslashreplace")

@@ -72,33 +72,33 @@ class _Logger(structlog.BoundLoggerBase):
 
     def trace(self, event: str, **fields: Any) -> None:
         """Log a message for developers who debug the server."""
-        self._say(0, "trace", event, fields)
+        self._log_event(0, "trace", event, fields)
 
     def debug(self, event: str, **fields: Any) -> None:
         """Log a message for operators who debug their deployment."""
-        self._say(10, "debug", event, fields)
+        self._log_event(10, "debug", event, fields)
 
     def info(self, event: str, **fields: Any) -> None:
         """Log an event."""
-        self._say(20, "info", event, fields)
+        self._log_event(20, "info", event, fields)
 
     def warning(self, event: str, **fields: Any) -> None:
         """Log a condition that eventually needs an operator's attention."""
-        self._say(30, "warn", event, fields)
+        self._log_event(30, "warn", event, fields)
 
     warn = warning
 
     def error(self, event: str, **fields: Any) -> None:
         """Log a condition that needs an operator's immediate attention."""
-        self._say(40, "error", event, fields)
+        self._log_event(40, "error", event, fields)
 
     critical = error
 
     def exception(self, event: str, **fields: Any) -> None:
         """Log an error with the exception that is being handled."""
-        self._say(40, "error", event, {"exc_info": True, **fields})
+        self._log_event(40, "error", event, {"exc_info": True, **fields})
 
-    def _say(self, number: int, level: str, event: str, fields: dict[str, Any]) -> None:
+    def _log_event(self, number: int, level: str, event: str, fields: dict[str, Any]) -> None:
         named: _Named = self._logger
         if number >= named.log.number_of(named.name):
             self._proxy_to_logger(level, event, **fields)
@@ -140,14 +140,14 @@ class Log:
         if len(self._names) < LOGGERS_MAX:
             self._names[name] = None
             self._numbers[name] = min(LEVELS[self._default], self._tapped)
-        return min(self._written(name), self._tapped)
+        return min(self._get_output_threshold(name), self._tapped)
 
     @property
     def number_of_any(self) -> int:
         """Return the lowest numeric threshold of all loggers."""
-        return min(self._tapped, *(self._written(name) for name in self._names))
+        return min(self._tapped, *(self._get_output_threshold(name) for name in self._names))
 
-    def _written(self, name: str) -> int:
+    def _get_output_threshold(self, name: str) -> int:
         """Return a logger's numeric threshold for the terminal and the file."""
         return LEVELS[self._own.get(name, self._default)]
 
@@ -161,11 +161,11 @@ class Log:
                 self._own[name] = level
         else:
             self._own = dict.fromkeys(self._names, level) if level else {}
-        self._count()
+        self._update_thresholds()
 
-    def _count(self) -> None:
+    def _update_thresholds(self) -> None:
         self._tapped = min(self._taps.values(), default=_NOBODY)
-        self._numbers = {known: min(self._written(known), self._tapped) for known in self._names}
+        self._numbers = {known: min(self._get_output_threshold(known), self._tapped) for known in self._names}
 
     def configure_level(self, level: str) -> None:
         """Change the configured level and reset every logger to it."""
@@ -184,7 +184,7 @@ class Log:
         for tap, least in tuple(self._taps.items()):
             if number >= least:
                 tap(entry)
-        if number < self._written(name):
+        if number < self._get_output_threshold(name):
             return
         line = self._format(entry)
         try:
@@ -201,11 +201,11 @@ class Log:
         The listener also receives messages below the configured log level. It may be called from any thread.
         """
         self._taps[listener] = LEVELS[level]
-        self._count()
+        self._update_thresholds()
 
         def close() -> None:
             self._taps.pop(listener, None)
-            self._count()
+            self._update_thresholds()
 
         return close
 
@@ -229,7 +229,7 @@ class Log:
     def install(self) -> None:
         """Route structlog and the standard library's loggers to this log."""
         structlog.configure(
-            processors=[_explain, self._finish],
+            processors=[_format_exc_info, self._finish],
             wrapper_class=_Logger,
             context_class=dict,
             logger_factory=lambda *names: _Named(self, logger_name(names[0] if names else "")),
@@ -261,7 +261,7 @@ class Log:
         raise structlog.DropEvent
 
 
-def _explain(_logger: Any, _method: str, fields: structlog.typing.EventDict) -> structlog.typing.EventDict:
+def _format_exc_info(_logger: Any, _method: str, fields: structlog.typing.EventDict) -> structlog.typing.EventDict:
     """Replace `exc_info` with a trace of exception types and locations."""
     info = fields.pop("exc_info", None)
     if info:

@@ -46,7 +46,7 @@ class LogFile:
         data = line.encode(errors="backslashreplace")
         try:
             if self._is_full(len(data)):
-                self._rotate()
+                self._rotate_file()
             if self._file < 0:
                 self._open()
             self._size += os.write(self._file, data)
@@ -78,16 +78,16 @@ class LogFile:
             return True
         return self._seconds_max > 0 and self._size > 0 and self._now() - self._began >= self._seconds_max
 
-    def _rotate(self) -> None:
+    def _rotate_file(self) -> None:
         self.close()
         stamp = int(self._now() * _NANOSECONDS)
         with suppress(OSError):  # if the rename fails, keep logging under the same name
             self.path.rename(self.path.with_name(f"{self.path.stem}-{stamp}{self.path.suffix}"))
         self._open()
         with suppress(OSError):
-            self._forget_old()
+            self._delete_old_files()
 
-    def _forget_old(self) -> None:
+    def _delete_old_files(self) -> None:
         if self._files_max == 0:
             return
         prefix = f"{self.path.stem}-"

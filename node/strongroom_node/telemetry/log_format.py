@@ -44,20 +44,20 @@ class Entry:
 def standard_line(entry: Entry) -> str:
     """Format an entry as `TIME [LEVEL] name: event: key=value`, followed by a newline."""
     moment = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-    name = f" {_shown(entry.name)}:" if entry.name else ""
-    event = _one_line(_text(entry.event))
-    fields = " ".join(f"{_shown(key)}={_shown(value)}" for key, value in entry.fields.items())
+    name = f" {_format_value(entry.name)}:" if entry.name else ""
+    event = _escape_unprintable(_sanitize_value(entry.event))
+    fields = " ".join(f"{_format_value(key)}={_format_value(value)}" for key, value in entry.fields.items())
     return f"{moment} {LABELS[entry.level]}{name} {event}{': ' if fields else ''}{fields}\n"
 
 
 def json_line(entry: Entry) -> str:
     """Format an entry as a line of JSON with `@level`, `@message`, `@module` and `@timestamp`."""
     moment = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
-    made: dict[str, Any] = {"@level": entry.level, "@message": _text(entry.event), "@timestamp": moment}
+    made: dict[str, Any] = {"@level": entry.level, "@message": _sanitize_value(entry.event), "@timestamp": moment}
     if entry.name:
         made["@module"] = entry.name
     for key, value in entry.fields.items():
-        made[key if not key.startswith("@") else f"_{key[1:]}"] = _json_value(value)
+        made[key if not key.startswith("@") else f"_{key[1:]}"] = _convert_to_json_value(value)
     return json.dumps(made, separators=(",", ":"), sort_keys=True) + "\n"
 
 
@@ -69,12 +69,12 @@ def exception_text(error: BaseException) -> str:
     parts: list[str] = []
     seen: BaseException | None = error
     while seen is not None and len(parts) < _CAUSES_MAX:
-        parts.append(f"{type(seen).__name__}{_places(seen.__traceback__)}")
+        parts.append(f"{type(seen).__name__}{_format_frames(seen.__traceback__)}")
         seen = seen.__cause__ or (None if seen.__suppress_context__ else seen.__context__)
     return " from ".join(parts)
 
 
-def _places(traceback: TracebackType | None) -> str:
+def _format_frames(traceback: TracebackType | None) -> str:
     frames = []
     while traceback is not None:
         code = traceback.tb_frame.f_code
@@ -83,7 +83,7 @@ def _places(traceback: TracebackType | None) -> str:
     return f" at {' < '.join(reversed(frames[-FRAMES_MAX:]))}" if frames else ""
 
 
-def _text(value: Any) -> str:
+def _sanitize_value(value: Any) -> str:
     """Convert a value to a bounded string with tokens redacted. Bytes are replaced by their length."""
     if isinstance(value, BaseException):
         return exception_text(value)
@@ -95,20 +95,20 @@ def _text(value: Any) -> str:
     return _TOKEN.sub(r"\1.<hidden>", text)
 
 
-def _one_line(text: str) -> str:
+def _escape_unprintable(text: str) -> str:
     return text if text.isprintable() else json.dumps(text)[1:-1]
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
-    text = _text(value)
+    text = _sanitize_value(value)
     return text if _PLAIN.match(text) else json.dumps(text)
 
 
-def _json_value(value: Any) -> Any:
+def _convert_to_json_value(value: Any) -> Any:
     if value is None or isinstance(value, bool | int):
         return value
     if isinstance(value, float):
         return value if abs(value) < float("inf") else repr(value)
-    return _text(value)
+    return _sanitize_value(value)

@@ -94,15 +94,15 @@ class Metrics:
 
     def counter(self, name: str, **labels: str) -> Counter:
         """Return the counter for a declared name and labels. Series beyond `series_max` are not exported."""
-        return self._counters[name].get(_labels(name, labels)) or Counter()
+        return self._counters[name].get(_normalize_labels(name, labels)) or Counter()
 
     def summary(self, name: str, **labels: str) -> Summary:
         """Return the summary for a declared name and labels. Series beyond `series_max` are not exported."""
-        return self._summaries[name].get(_labels(name, labels)) or Summary()
+        return self._summaries[name].get(_normalize_labels(name, labels)) or Summary()
 
     def gauge(self, name: str, value: float, **labels: str) -> None:
         """Set a gauge. Prefer `readings` for a value that can be read at any time."""
-        self._gauges[name][_labels(name, labels)] = value
+        self._gauges[name][_normalize_labels(name, labels)] = value
 
     def handled(self, request: Request, response: Response | None, seconds: float) -> None:
         """Record a completed request. `response` is None if it failed."""
@@ -193,13 +193,13 @@ class Metrics:
     def families(self) -> list[Family]:
         """Return all metrics that pass the prefix filters, under their full names."""
         shown = []
-        for family in self._all():
+        for family in self._collect_families():
             name = f"{self.settings.prefix}.{family.name}" if self.settings.prefix else family.name
-            if not self._allows(name):
+            if not self._is_allowed(name):
                 continue
             if family.kind == "gauge" and self.settings.hostname:
                 name = f"{self.settings.prefix}.{self.settings.hostname}.{family.name}"
-            points = [self._labelled(point) for point in family.points]
+            points = [self._add_host_label(point) for point in family.points]
             shown.append(Family(name, family.kind, family.help, points))
         return shown
 
@@ -220,9 +220,9 @@ class Metrics:
             return Answer(400, f"metric response format {shown} unknown".encode(), "text/plain")
         return Answer(200, json_summary(self.families(), self._now()))
 
-    def _all(self) -> Iterator[Family]:
-        yield self._summary("core.handle_request", self._requests)
-        yield self._summary("core.handle_login_request", self._logins)
+    def _collect_families(self) -> Iterator[Family]:
+        yield self._build_summary_family("core.handle_request", self._requests)
+        yield self._build_summary_family("core.handle_login_request", self._logins)
         routes: dict[str, list[Summary]] = {}
         for (operation, mount), series in self._routes.kept.items():
             routes.setdefault(f"route.{operation}.{mount.replace('/', '-')}", []).append(series)
@@ -231,42 +231,48 @@ class Metrics:
         for name, some in routes.items():
             if flat_name(name) not in seen:  # distinct mount paths may map to the same Prometheus name
                 seen.add(flat_name(name))
-                yield Family(name, "summary", declared.help, [_summary_point(some[0])])
+                yield Family(name, "summary", declared.help, [_build_summary_point(some[0])])
         for name, summaries in self._summaries.items():
-            yield self._family(name, [_summary_point(series, labels) for labels, series in summaries.kept.items()])
+            yield self._build_family(
+                name, [_build_summary_point(series, labels) for labels, series in summaries.kept.items()]
+            )
         for name, counters in self._counters.items():
-            yield self._family(name, [_counter_point(series, labels) for labels, series in counters.kept.items()])
+            yield self._build_family(
+                name, [_build_counter_point(series, labels) for labels, series in counters.kept.items()]
+            )
         for name, watched in self.watched:
-            point = _summary_point(watched) if isinstance(watched, WatchedSummary) else _counter_point(watched)
-            yield self._family(name, [point])
+            point = (
+                _build_summary_point(watched) if isinstance(watched, WatchedSummary) else _build_counter_point(watched)
+            )
+            yield self._build_family(name, [point])
         gauges = {name: [Point(*item) for item in values.items()] for name, values in self._gauges.items()}
-        for reading in self._readings():
+        for reading in self._collect_readings():
             gauges.setdefault(reading.name, []).append(Point(reading.labels, reading.value))
         for name, points in gauges.items():
-            yield self._family(name, points)
+            yield self._build_family(name, points)
 
-    def _readings(self) -> Iterator[Reading]:
+    def _collect_readings(self) -> Iterator[Reading]:
         for read in self.readings:
             yield from read()
         yield from self.usage
 
-    def _family(self, name: str, points: list[Point]) -> Family:
+    def _build_family(self, name: str, points: list[Point]) -> Family:
         declared = _BY_NAME[name]
         if "cluster" in declared.labels:
             cluster = ("cluster", self._cluster())
             points = [replace(point, labels=tuple(sorted((*point.labels, cluster)))) for point in points]
         return Family(name, declared.kind, declared.help, points)
 
-    def _summary(self, name: str, series: Summary | WatchedSummary) -> Family:
-        return self._family(name, [_summary_point(series)])
+    def _build_summary_family(self, name: str, series: Summary | WatchedSummary) -> Family:
+        return self._build_family(name, [_build_summary_point(series)])
 
-    def _labelled(self, point: Point) -> Point:
+    def _add_host_label(self, point: Point) -> Point:
         if not self.settings.host_label:
             return point
         labels = (*point.labels, ("host", self.settings.host_label))
         return Point(labels, point.value, point.count, point.quantiles, point.interval)
 
-    def _allows(self, name: str) -> bool:
+    def _is_allowed(self, name: str) -> bool:
         """Apply the prefix filters to a name. The longest matching prefix wins."""
         best, allowed = -1, self.settings.allows_by_default
         for rule in self.settings.filters:
@@ -285,7 +291,7 @@ def own_hostname() -> str:
     return socket.gethostname()
 
 
-def _labels(name: str, given: dict[str, str]) -> Labels:
+def _normalize_labels(name: str, given: dict[str, str]) -> Labels:
     """Return the labels in sorted order. An undeclared metric or label is a bug and raises KeyError."""
     unknown = given.keys() - set(_BY_NAME[name].labels)
     if unknown:
@@ -293,9 +299,9 @@ def _labels(name: str, given: dict[str, str]) -> Labels:
     return tuple(sorted(given.items()))
 
 
-def _summary_point(series: Summary | WatchedSummary, labels: Labels = ()) -> Point:
+def _build_summary_point(series: Summary | WatchedSummary, labels: Labels = ()) -> Point:
     return Point(labels, series.total, series.count, series.quantiles(), series.interval)
 
 
-def _counter_point(series: Counter | WatchedCounter, labels: Labels = ()) -> Point:
+def _build_counter_point(series: Counter | WatchedCounter, labels: Labels = ()) -> Point:
     return Point(labels, series.value, interval=series.interval)

@@ -55,26 +55,30 @@ def as_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
         return texts.setdefault(given, len(texts))
 
     def kind(given: tuple[str, str]) -> bytes:
-        return _number(1, text(given[0])) + _number(2, text(given[1]))
+        return _encode_int_field(1, text(given[0])) + _encode_int_field(2, text(given[1]))
 
-    parts = [_bytes(1, kind(each)) for each in profile.kinds]
+    parts = [_encode_bytes_field(1, kind(each)) for each in profile.kinds]
     for stack, values in profile.stacks.items():
         found = [places.setdefault(place, len(places) + 1) for place in stack]
-        parts.append(_bytes(2, _packed(1, found) + _packed(2, values)))
+        parts.append(_encode_bytes_field(2, _encode_packed_field(1, found) + _encode_packed_field(2, values)))
     for place, number in places.items():
         function = functions.setdefault(place[:2], len(functions) + 1)
-        line = _number(1, function) + _number(2, place.line)
-        parts.append(_bytes(4, _number(1, number) + _bytes(4, line)))
+        line = _encode_int_field(1, function) + _encode_int_field(2, place.line)
+        parts.append(_encode_bytes_field(4, _encode_int_field(1, number) + _encode_bytes_field(4, line)))
     for (name, file), number in functions.items():
-        named = _number(2, text(name)) + _number(3, text(name)) + _number(4, text(file))
-        parts.append(_bytes(5, _number(1, number) + named))
-    period = _bytes(11, kind(profile.kinds[-1])) + _number(12, profile.period) if profile.period else b""
-    parts += [_bytes(6, each.encode(errors="replace")) for each in texts]
-    parts += [_number(9, at_nanoseconds), _number(10, profile.duration_nanoseconds), period]
+        named = _encode_int_field(2, text(name)) + _encode_int_field(3, text(name)) + _encode_int_field(4, text(file))
+        parts.append(_encode_bytes_field(5, _encode_int_field(1, number) + named))
+    period = (
+        _encode_bytes_field(11, kind(profile.kinds[-1])) + _encode_int_field(12, profile.period)
+        if profile.period
+        else b""
+    )
+    parts += [_encode_bytes_field(6, each.encode(errors="replace")) for each in texts]
+    parts += [_encode_int_field(9, at_nanoseconds), _encode_int_field(10, profile.duration_nanoseconds), period]
     return gzip.compress(b"".join(parts), 6, mtime=0)
 
 
-def _varint(value: int) -> bytes:
+def _encode_varint(value: int) -> bytes:
     made = bytearray()
     while value > 0x7F:
         made.append(value & 0x7F | 0x80)
@@ -82,13 +86,13 @@ def _varint(value: int) -> bytes:
     return bytes([*made, value])
 
 
-def _number(field: int, value: int) -> bytes:
-    return _varint(field << 3 | _VARINT) + _varint(value)
+def _encode_int_field(field: int, value: int) -> bytes:
+    return _encode_varint(field << 3 | _VARINT) + _encode_varint(value)
 
 
-def _bytes(field: int, value: bytes) -> bytes:
-    return _varint(field << 3 | _BYTES) + _varint(len(value)) + value
+def _encode_bytes_field(field: int, value: bytes) -> bytes:
+    return _encode_varint(field << 3 | _BYTES) + _encode_varint(len(value)) + value
 
 
-def _packed(field: int, values: Iterable[int]) -> bytes:
-    return _bytes(field, b"".join(map(_varint, values)))
+def _encode_packed_field(field: int, values: Iterable[int]) -> bytes:
+    return _encode_bytes_field(field, b"".join(map(_encode_varint, values)))

@@ -52,12 +52,12 @@ class _Sum:
                 if metric.name not in found:
                     found[metric.name] = metric
                 elif metric.name not in _OF_ONE:
-                    _add(found[metric.name], metric.samples[0].value)
+                    _add_to_samples(found[metric.name], metric.samples[0].value)
         if "process_cpu_seconds" in found:
             ended = resource.getrusage(resource.RUSAGE_CHILDREN)
-            _add(found["process_cpu_seconds"], ended.ru_utime + ended.ru_stime)
+            _add_to_samples(found["process_cpu_seconds"], ended.ru_utime + ended.ru_stime)
         yield from found.values()
 
 
-def _add(metric: "Metric", value: float) -> None:
+def _add_to_samples(metric: "Metric", value: float) -> None:
     metric.samples = [sample._replace(value=sample.value + value) for sample in metric.samples]

@@ -35,7 +35,7 @@ class Runtime:
         runs = sum(generation["collections"] for generation in gc.get_stats())
         yield Reading("runtime.total_gc_runs", runs)
         yield Reading("runtime.total_gc_pause_ns", self._pause_ns)
-        yield Reading("runtime.num_goroutines", threading.active_count() + len(_tasks()))
+        yield Reading("runtime.num_goroutines", threading.active_count() + len(_list_tasks()))
         total, resident = memory_bytes(self._pids())
         yield Reading("runtime.sys_bytes", total)
         yield Reading("runtime.alloc_bytes", resident)
@@ -47,7 +47,7 @@ class Runtime:
             self._pause_ns += time.perf_counter_ns() - self._began
 
 
-def _tasks() -> set[asyncio.Task[Any]]:
+def _list_tasks() -> set[asyncio.Task[Any]]:
     try:
         return asyncio.all_tasks()
     except RuntimeError:  # this thread has no running loop

@@ -25,14 +25,14 @@ _TYPES_MAX: Final = 500
 
 def running_stacks() -> Profile:
     """Profile the stacks of all threads and of all tasks on this event loop."""
-    found = Counter(_task_stack(task.get_coro()) for task in asyncio.all_tasks())
-    found.update(_stack(frame) for frame in _frames().values())
+    found = Counter(_capture_task_stack(task.get_coro()) for task in asyncio.all_tasks())
+    found.update(_capture_stack(frame) for frame in _get_thread_frames().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in found.items()})
 
 
 def thread_stacks() -> Profile:
     """Profile the stacks of all threads."""
-    found = Counter(_stack(frame) for frame in _frames().values())
+    found = Counter(_capture_stack(frame) for frame in _get_thread_frames().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in found.items()})
 
 
@@ -58,12 +58,12 @@ def processor_use(seconds: float, is_over: threading.Event) -> Profile:
     before: dict[int, int] = {}
     began, own = time.monotonic_ns(), threading.get_ident()
     while time.monotonic_ns() < began + seconds * 1e9 and not is_over.wait(PERIOD_SECONDS):
-        for thread, frame in _frames().items():
-            spent = _processor_time(thread)
+        for thread, frame in _get_thread_frames().items():
+            spent = _read_cpu_time(thread)
             gained = spent - before.get(thread, spent)
             before[thread] = spent
             if gained > 0 and thread != own:
-                stack = _stack(frame)
+                stack = _capture_stack(frame)
                 looks[stack] += 1
                 used[stack] += gained
     return Profile(
@@ -74,7 +74,7 @@ def processor_use(seconds: float, is_over: threading.Event) -> Profile:
     )
 
 
-def _processor_time(thread: int) -> int:
+def _read_cpu_time(thread: int) -> int:
     """Return a thread's CPU time in nanoseconds, or 0 if it has exited."""
     try:
         return time.clock_gettime_ns(time.pthread_getcpuclockid(thread))
@@ -82,28 +82,28 @@ def _processor_time(thread: int) -> int:
         return 0
 
 
-def _frames() -> dict[int, FrameType]:
+def _get_thread_frames() -> dict[int, FrameType]:
     return sys._current_frames()  # noqa: SLF001  -- documented, and the only way to inspect other threads
 
 
-def _stack(frame: FrameType | None) -> Stack:
+def _capture_stack(frame: FrameType | None) -> Stack:
     places: list[Place] = []
     while frame is not None and len(places) < _DEPTH_MAX:
-        places.append(_place(frame.f_code, frame.f_lineno))
+        places.append(_describe_frame(frame.f_code, frame.f_lineno))
         frame = frame.f_back
     return tuple(places)
 
 
-def _task_stack(waiting: Coroutine[Any, Any, Any] | Any) -> Stack:
+def _capture_task_stack(waiting: Coroutine[Any, Any, Any] | Any) -> Stack:
     """Return the chain of coroutines that a task awaits, innermost first."""
     places: list[Place] = []
     while isinstance(waiting, CoroutineType) and len(places) < _DEPTH_MAX:
         frame = waiting.cr_frame
         if frame is not None:
-            places.append(_place(frame.f_code, frame.f_lineno))
+            places.append(_describe_frame(frame.f_code, frame.f_lineno))
         waiting = waiting.cr_await
     return tuple(reversed(places)) or (Place(type(waiting).__qualname__),)
 
 
-def _place(code: CodeType, line: int) -> Place:
+def _describe_frame(code: CodeType, line: int) -> Place:
     return Place(code.co_qualname, "/".join(PurePath(code.co_filename).parts[-3:]), line)

@@ -108,31 +108,31 @@ class _Spread:
         self._mark_total = 0.0
         self._last: Interval | None = None
 
-    def _newest(self, count: int) -> list[float]:
+    def _get_latest_values(self, count: int) -> list[float]:
         return [0.0] * min(count, RING)
 
     def tick(self) -> None:
         """Close the current interval."""
-        self._last = self._interval()
+        self._last = self._compute_interval()
         self._before, self._mark, self._mark_total = self._mark, self.count, self.total
 
     @property
     def interval(self) -> Interval:
         """Return the last complete interval, or the current one before the first tick."""
-        return self._interval() if self._last is None else self._last
+        return self._compute_interval() if self._last is None else self._last
 
     def quantiles(self) -> list[float]:
         """Return the `QUANTILES` of the latest observations of the last two intervals, or NaN if there are none."""
-        values = sorted(self._newest(self.count - self._before))
+        values = sorted(self._get_latest_values(self.count - self._before))
         if not values:
             return [math.nan] * len(QUANTILES)
         return [values[min(len(values) - 1, math.ceil(at * len(values)) - 1)] for at in QUANTILES]
 
-    def _interval(self) -> Interval:
+    def _compute_interval(self) -> Interval:
         count = self.count - self._mark
         if not count:
             return Interval()
-        values = self._newest(count)
+        values = self._get_latest_values(count)
         mean = sum(values) / len(values)
         spread = math.sqrt(sum((value - mean) ** 2 for value in values) / max(len(values) - 1, 1))
         return Interval(count, self.total - self._mark_total, min(values), max(values), spread)
@@ -155,7 +155,7 @@ class Summary(_Spread):
         self.total += value
         self._ring[count & _MASK] = value
 
-    def _newest(self, count: int) -> list[float]:
+    def _get_latest_values(self, count: int) -> list[float]:
         kept = min(count, RING)
         return [self._ring[number & _MASK] for number in range(self.count - kept + 1, self.count + 1)]
 
@@ -191,7 +191,7 @@ class WatchedSummary(_Spread):
         """Return the scaled sum of the observations."""
         return self._observed.total * self._scale
 
-    def _newest(self, count: int) -> list[float]:
+    def _get_latest_values(self, count: int) -> list[float]:
         return [value * self._scale for value in self._observed.newest(count)]
 
 

@@ -53,17 +53,21 @@ def cheap_readings(core: "Core") -> Iterable[Reading]:
             labels = (("local", str(local).lower()), ("type", "auth" if is_auth else "logical"))
             yield Reading("core.mount_table.num_entries", tally[local, is_auth], labels)
     if core.is_active:
-        yield from _connections(core.parts)
+        yield from _collect_connection_readings(core.parts)
 
 
-def _connections(parts: "Parts") -> Iterator[Reading]:
+def _collect_connection_readings(parts: "Parts") -> Iterator[Reading]:
     """Yield the status of each external system that has been contacted."""
     for found in parts.connections.configured(parts.router):
         if found.system.state != "unused":
-            yield Reading("connections.up", 0.0 if found.system.state in {"away", "refused"} else 1.0, _labels(found))
+            yield Reading(
+                "connections.up",
+                0.0 if found.system.state in {"away", "refused"} else 1.0,
+                _build_connection_labels(found),
+            )
 
 
-def _labels(found: "Configured") -> Labels:
+def _build_connection_labels(found: "Configured") -> Labels:
     return (("connection", found.name), ("mount", found.mount.path))
 
 
@@ -88,16 +92,16 @@ class Usage:
                     counting = group.create_task(self.count())
                 await asyncio.sleep(INTERVAL_SECONDS)
                 self._metrics.tick()
-                self._forget_unmounted()
+                self._drop_unmounted_series()
 
     async def count(self) -> None:
         """Refresh the usage gauges. The previous values remain if the barrier is sealed meanwhile."""
         try:
-            self._metrics.usage = [reading async for reading in self._counted()]
+            self._metrics.usage = [reading async for reading in self._scan_usage()]
         except StorageError as error:
             _log.debug("usage was not counted", error=type(error).__name__)
 
-    async def _counted(self) -> AsyncIterator[Reading]:
+    async def _scan_usage(self) -> AsyncIterator[Reading]:
         barrier = self._core.parts.barrier
         leases = barrier.view("lease/")
         yield Reading("token.count", await number_of(barrier.view("token/"), "id"))
@@ -114,9 +118,9 @@ class Usage:
             parts = self._core.parts
             for found in parts.connections.configured(parts.router):
                 held = await number_of(leases, "held/" + system_key(found.mount.accessor, found.name))
-                yield Reading("connections.held_leases", held, _labels(found))
+                yield Reading("connections.held_leases", held, _build_connection_labels(found))
 
-    def _forget_unmounted(self) -> None:
+    def _drop_unmounted_series(self) -> None:
         try:
             if not self._core.parts.barrier.is_sealed:
                 self._metrics.forget_routes(self._core.parts.mounts.all())
