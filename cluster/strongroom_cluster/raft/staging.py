@@ -258,10 +258,10 @@ class _SharedMoment:
     def __init__(self, store: LMDBBackend, release: Callable[[], None]) -> None:
         self._moment = store.moment()
         self.items = self._moment.items
-        self._release_reader: Callable[[], None] | None = release
+        self._release: Callable[[], None] | None = release
 
     def close(self) -> None:
-        release, self._release_reader = self._release_reader, None
+        release, self._release = self._release, None
         if release is not None:
             self._moment.close()
             release()

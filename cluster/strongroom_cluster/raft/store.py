@@ -109,7 +109,7 @@ class RaftStore:
         self._copies = copies
         self._known: list[bytes | None] = []  # the `_NEEDED_FIRST` records at the last `save_known`
         self._is_closed = False
-        self._decode_stored_members = log.members
+        self._members = log.members
         log.after_apply(self._after_apply)
         log.watch_leader(self._on_leader_change)
         log.when_full(self.group.refuse_waiting)
@@ -217,8 +217,8 @@ class RaftStore:
             listener()
 
     def _after_apply(self, index: int) -> None:
-        if self.log.members is not self._decode_stored_members:
-            self._decode_stored_members = self.log.members
+        if self.log.members is not self._members:
+            self._members = self.log.members
             # A removed node may still be waiting for the response to its removal request.
             asyncio.get_running_loop().call_later(_FAREWELL_SECONDS, self.peering.keep_members)
         needed = [self.backend.get(key) for key in _NEEDED_FIRST]

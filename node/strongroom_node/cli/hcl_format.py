@@ -142,7 +142,7 @@ class _Printer:
     """A printer that turns the tokens of valid HCL into formatted lines, from left to right."""
 
     def __init__(self, tokens: list[_Token]) -> None:
-        self._scan_tokens = [*tokens, _Token("end", "")]
+        self._tokens = [*tokens, _Token("end", "")]
         self._position = 0
         self._displaced: list[str] = []
         """Comments that cannot stay in their position; they move above their item."""
@@ -223,7 +223,7 @@ class _Printer:
         return ["[", *body, "  " * depth + "]"]
 
     def _peek_token(self) -> _Token:
-        return self._scan_tokens[self._position]
+        return self._tokens[self._position]
 
     def _next(self) -> str:
         """Return the next significant token. Skipped comments move above the item."""
@@ -255,7 +255,7 @@ class _Printer:
                 self._displaced.append(self._peek_token().text)
             self._position += 1
         self._position += 1
-        return self._scan_tokens[self._position - 1].text == ","
+        return self._tokens[self._position - 1].text == ","
 
     def _take_trailing_comment(self) -> str:
         token = self._peek_token()

@@ -33,15 +33,15 @@ class _Answers(asyncio.DatagramProtocol):
     """A protocol that waits for one authentic response. `refusal` records why others were rejected."""
 
     def __init__(self, question: AuthPacket) -> None:
-        self._build_access_request = question
+        self._request = question
         self.refusal = ""
         self.is_accepted: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     def datagram_received(self, data: bytes, _address: object) -> None:
         try:
-            answer = self._build_access_request.CreateReply(packet=data)
-            is_signed = self._build_access_request.VerifyReply(answer, data, enforce_ma=True)
-            if not is_signed and self._build_access_request.VerifyReply(answer, data):
+            answer = self._request.CreateReply(packet=data)
+            is_signed = self._request.VerifyReply(answer, data, enforce_ma=True)
+            if not is_signed and self._request.VerifyReply(answer, data):
                 self.refusal = "its answer has no Message-Authenticator (CVE-2024-3596)"
         except (PacketError, ValueError):
             return
