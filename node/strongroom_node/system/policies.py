@@ -50,7 +50,7 @@ async def write(engine: "SystemEngine", request: Request) -> Response | None:
         text = request.get("rules")
         response.warn("'rules' is deprecated, please use 'policy' instead")
     name: str = request.get("name")
-    await engine.parts.policies.write(name, text)
+    response.warnings += (await engine.parts.policies.write(name, text)).warnings
     if name != name.lower():
         response.warn(f"policy name was converted to {name.lower()}")
     return response if response.warnings else None

@@ -63,3 +63,9 @@ async def test_absolute_exempt_paths_are_not_rate_limited_and_other_groupings_ar
         await node.ask("read", "secret/config")
     await node.ask("update", "secret/data/a", data={"a": "1"})
     assert isinstance(await node.refusal("read", "secret/data/a"), TooManyRequests)
+
+
+async def test_a_policy_key_without_effect_causes_a_warning(node):
+    rule = 'path "secret/*" { capabilities = ["read"]\n mfa_methods = ["phone"] }'
+    response = await node.ask("update", "sys/policies/acl/mfa", policy=rule)
+    assert response.warnings == ['path "secret/*": mfa_methods has no effect']
