@@ -1,1 +1,1 @@
-"""Agreement: the ordered log and the state machine behind it."""
+"""Consensus: the ordered log and its state machine."""

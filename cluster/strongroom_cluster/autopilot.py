@@ -1,6 +1,6 @@
-"""Which nodes are healthy, which learner gets a vote, and which dead node is removed. Pure: what is seen is passed in.
+"""Autopilot decisions: which nodes are healthy, which learner to promote, and which dead node to remove. Pure.
 
-Source of the rules and the names: HashiCorp's raft-autopilot, as Vault's integrated storage uses it.
+The rules and names follow HashiCorp's raft-autopilot, as Vault's integrated storage uses it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from typing import Final
 
 MIN_QUORUM_FOR_CLEANUP: Final = 3
-"""Below this many voters nothing is cleaned up: two left of three would be one failure away from standing still."""
+"""Cleanup never leaves fewer voters than this: a cluster of two loses its quorum with one failure."""
 
 
 @dataclass(frozen=True, slots=True)
 class AutopilotConfig:
-    """How autopilot is set up. Vault's defaults; durations are seconds."""
+    """The autopilot configuration, with Vault's defaults. Durations are in seconds."""
 
     cleanup_dead_servers: bool = False
     last_contact_seconds_max: float = 10.0
@@ -23,7 +23,7 @@ class AutopilotConfig:
     trailing_entries_max: int = 1000
 
     def fault(self) -> str:
-        """What is wrong with it, in Vault's words; empty if nothing is."""
+        """Return Vault's validation error for this configuration, or an empty string if it is valid."""
         if self.cleanup_dead_servers and self.min_quorum < MIN_QUORUM_FOR_CLEANUP:
             return "min_quorum must be set when cleanup_dead_servers is set and it should at least be 3"
         if self.min_quorum < 0 or self.trailing_entries_max < 0:
@@ -37,19 +37,19 @@ class AutopilotConfig:
 
 @dataclass(frozen=True, slots=True)
 class PeerStatus:
-    """A member as the active node sees it, itself included."""
+    """The status of a member, including the active node itself, as the active node sees it."""
 
     node_id: str
     is_voter: bool
     is_leader: bool
-    silence_seconds: float  # since its last answer, or since this node leads
-    last_index: int  # what it has acknowledged since this node leads, 0 if nothing
-    may_vote: bool = True  # False for one that an operator made a non-voter
+    silence_seconds: float  # since its last response, or since this node became leader
+    last_index: int  # the last index acknowledged to this leader, 0 if none
+    may_vote: bool = True  # False for a permanent non-voter
 
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """Whether a node is healthy, and since when it is, or is not: seconds of a clock that never goes back."""
+    """A node's health and the time of its last change, in seconds of a monotonic clock."""
 
     is_healthy: bool
     since: float
@@ -57,14 +57,14 @@ class Health:
 
 @dataclass(frozen=True, slots=True)
 class Promote:
-    """Give a learner its vote."""
+    """A decision to promote a learner to voter."""
 
     node_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """Take a dead node out."""
+    """A decision to remove a dead node."""
 
     node_id: str
 
@@ -72,11 +72,11 @@ class Remove:
 def assess(
     peers: Iterable[PeerStatus], before: Mapping[str, Health], config: AutopilotConfig, last_index: int, now: float
 ) -> dict[str, Health]:
-    """The health of every node; `last_index` is that of the active node."""
+    """Compute the health of every node. `last_index` is the active node's last index."""
     found = {}
     for peer in peers:
         is_healthy = peer.is_leader or (
-            peer.last_index > 0  # one that never came is no voter to be: it could not be let in any more
+            peer.last_index > 0  # never promote a node that has not connected: as a voter it could no longer join
             and peer.silence_seconds <= config.last_contact_seconds_max
             and last_index - peer.last_index <= config.trailing_entries_max
         )
@@ -89,7 +89,7 @@ def assess(
 def decide(
     peers: Iterable[PeerStatus], health: Mapping[str, Health], config: AutopilotConfig, now: float
 ) -> Promote | Remove | None:
-    """The one thing to do now, if there is one."""
+    """Return the next membership change, or None."""
     seen = sorted(peers, key=lambda peer: peer.node_id)
     for peer in seen:
         known = health[peer.node_id]
@@ -107,7 +107,7 @@ def _dead(peers: list[PeerStatus], health: Mapping[str, Health], config: Autopil
     voters = [peer for peer in peers if peer.is_voter]
     dead_voters = [peer for peer in dead if peer.is_voter]
     healthy = sum(health[peer.node_id].is_healthy for peer in voters)
-    # More dead than can be outvoted: they may be the cluster, and this node's side the one that is cut off.
+    # If too many voters look dead, they may be the real cluster and this node may be the partitioned one.
     is_safe = len(dead_voters) <= (len(voters) - 1) // 2 and healthy > len(voters) // 2
     if dead_voters and is_safe and len(voters) - 1 >= max(config.min_quorum, MIN_QUORUM_FOR_CLEANUP):
         return Remove(dead_voters[0].node_id)
@@ -115,7 +115,7 @@ def _dead(peers: list[PeerStatus], health: Mapping[str, Health], config: Autopil
 
 
 def failure_tolerance(peers: Iterable[PeerStatus], health: Mapping[str, Health]) -> int:
-    """How many more voters may fail before the cluster stands still."""
+    """Return how many more voters can fail before the quorum is lost."""
     voters = [peer for peer in peers if peer.is_voter]
     healthy = sum(health[peer.node_id].is_healthy for peer in voters)
     return max(healthy - (len(voters) // 2 + 1), 0)

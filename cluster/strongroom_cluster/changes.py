@@ -1,10 +1,10 @@
-"""What one request has written so far, and what it rests on, wherever in the code it did.
+"""Track what a request has written, and which uncommitted writes it has read.
 
-Whoever answers a request sets `CURRENT` for its task. A request that has written nothing may be answered by another
-node instead; one that has, or whose writes have an uncertain fate, may not: it would happen twice.
+The request handler sets `CURRENT` for its task. A request that has written nothing may be retried on another node. One
+that has written, or whose writes have an unknown outcome, must not be: it could take effect twice.
 
-A transaction also sees what others have written and what is not decided yet. If it writes, the log keeps the two
-together. If it does not, as when it refuses ("already exists"), its answer has to wait until they are decided.
+A transaction also sees other requests' uncommitted writes. If it writes, the log guarantees that it commits only if
+they do. If it does not write, as when it fails with "already exists", its response must wait until they commit.
 """
 
 from collections.abc import Callable
@@ -18,9 +18,9 @@ from strongroom_storage.ticket import Ticket
 
 @dataclass(slots=True)
 class Changes:
-    """The writes of one request. `index` is that of the newest one committed, 0 if there is none.
+    """The writes of one request. `index` is that of its latest committed write, or 0.
 
-    `era` is that of the log when the request began: with another one, what it has read is gone.
+    `era` is the log's era when the request started. If the era changes, everything that the request read is stale.
     """
 
     era: int = 0
@@ -29,28 +29,29 @@ class Changes:
     is_uncertain: bool = False
     has_acted: bool = False
     basis: Ticket | None = None
-    """The newest write that was under way when this request opened a transaction."""
+    """The latest write that was in flight when this request opened a transaction."""
     request: str = ""
-    """The id of a request that another node has sent and will look for in the log (`traces.py`); else empty."""
+    """The ID of a forwarded request that its sender traces in the log (`traces.py`); otherwise empty."""
     is_over: Callable[[], bool] = bool
-    """For such a request: whether this node has lost the lead since it came. It may lead again."""
+    """For a traced request: whether this node has lost leadership since it arrived, even if only temporarily."""
 
     @property
     def is_nothing(self) -> bool:
-        """Whether it is certain that nothing was and nothing will be done that another node would do again."""
+        """Return whether the request certainly had no effect and will have none, so that a retry is safe."""
         return not (self.index or self.pending or self.is_uncertain or self.has_acted)
 
     def follow(self, ticket: Ticket) -> None:
-        """Take note of a write, and of its end, which is also that of all writes that it was made over."""
+        """Track a write. Its outcome also covers all uncommitted writes that it was based on."""
         self.basis = None
         self.pending += 1
         ticket.on_settled(lambda: self._settled(ticket))
 
     def look_over(self, newest: Ticket) -> None:
-        """A transaction begins, which sees all writes up to `newest`.
+        """Record that a new transaction sees all writes up to `newest`.
 
-        Raises NotActive if an earlier one saw what never happened: what follows from that must not be written. Also if
-        this node has led anew since another one sent the request: that one may have sent it to a third by now.
+        Raises NotActive if an earlier transaction saw a write that failed, because nothing derived from it may be
+        written. Also raises NotActive if leadership was interrupted since the request was forwarded, because the sender
+        may have retried it on another node.
         """
         if self.basis is not None and self.basis.error is not None:
             raise NotActive("what this request has seen never happened")
@@ -60,10 +61,10 @@ class Changes:
             self.basis = newest
 
     async def stand(self) -> None:
-        """Wait until all that was seen has happened.
+        """Wait until all writes that the request has seen are committed.
 
-        Otherwise nothing that was found may be used. Raises NotActive, for the answer can be found again; LogFull where
-        that would not help; CommitUnknown if this request has done something too.
+        If one fails, the request's results must be discarded. Raises NotActive if the request can be retried, LogFull
+        if a retry would not help, or CommitUnknown if the request has had effects of its own.
         """
         if self.basis is None:
             return
@@ -88,14 +89,14 @@ CURRENT: Final[ContextVar[Changes | None]] = ContextVar("changes", default=None)
 
 
 async def stand() -> None:
-    """Wait until all that the present request has seen has happened: what is applied then holds it."""
+    """Wait until all writes that the current request has seen are committed and applied."""
     changes = CURRENT.get()
     if changes is not None:
         await changes.stand()
 
 
 def note_act() -> None:
-    """The present request has done something that is no write to the store, such as a change of members: it stands."""
+    """Mark the current request as having a side effect outside the store, such as a membership change."""
     changes = CURRENT.get()
     if changes is not None:
         changes.has_acted = True

@@ -1,4 +1,4 @@
-"""Checkpoints: durable copies of the live store, made in the background, so that the journal can be cut."""
+"""Checkpoints: durable copies of the live store, created in the background so that the journal can be compacted."""
 
 import asyncio
 import shutil
@@ -22,24 +22,24 @@ _log = structlog.get_logger("strongroom.checkpoint")
 PREFIX: Final = "checkpoint-"
 _DRAFT: Final = "new-checkpoint"
 
-# A checkpoint that failed is made again when something is applied after so long; on a full disk it would fail at once.
+# After a failed checkpoint, the first apply after this delay retries it. On a full disk an immediate retry would fail.
 RETRY_SECONDS: Final = 30.0
 
-# A journal of this size is read and applied in about a second; more would make opening slow, less would copy often.
+# A journal of this size replays in about a second. More would slow down startup; less would cause frequent copies.
 JOURNAL_BYTES_MIN: Final = 64 << 20
 
 
 def checkpoints(folder: Path) -> dict[int, Path]:
-    """The checkpoints in a store's folder by the index they hold."""
+    """Return the checkpoints in a store's directory, keyed by their applied index."""
     found = {path.name.removeprefix(PREFIX): path for path in folder.glob(PREFIX + "*")}
     return {int(name): path for name, path in found.items() if name.isdecimal() and (path / DATA_FILE).exists()}
 
 
 class Checkpointer:
-    """Makes a checkpoint when the journal has grown by half of the store, and 64 MiB and `entries_min` at least.
+    """Creates a checkpoint when the journal has grown by half the store's size, at least 64 MiB and `entries_min`.
 
-    So copying costs at most two bytes for each byte written. Belongs to the event loop's thread. `pace` is that of the
-    journal's syncs.
+    This limits copying to two bytes per byte written. `pace` tracks the journal's sync latency. Use this class only on
+    the event loop's thread.
     """
 
     def __init__(
@@ -67,13 +67,13 @@ class Checkpointer:
         self._again_at = 0.0
 
     def after_apply(self, index: int) -> None:
-        """Begin a checkpoint if one is due."""
+        """Start a checkpoint if one is due."""
         is_due = self._journal.written_bytes >= self._due and index >= self._due_index
         if is_due and self._running is None and not self._is_stopping and _seconds() >= self._again_at:
             self.begin()
 
     def begin(self) -> None:
-        """Begin a checkpoint of what is applied now; does nothing if one is being made."""
+        """Start a checkpoint of the applied state, unless one is in progress."""
         if self._running is not None:
             return
         snapshot = self._backend.snapshot()
@@ -85,7 +85,7 @@ class Checkpointer:
         self._running.add_done_callback(lambda made: self._finish(snapshot, index, written, made))
 
     async def close(self) -> None:
-        """Give up what is being copied and wait for the thread."""
+        """Abort any copy in progress and wait for the thread."""
         self._is_stopping = True
         if self._running is not None:
             await asyncio.wait([self._running])
@@ -109,13 +109,13 @@ class Checkpointer:
 
 
 def make_checkpoint(folder: Path, snapshot: Snapshot, index: int, is_stopping: Callable[[], bool]) -> bool:
-    """Copy a snapshot, try it, give it its name, and only then delete older ones. False if it was stopped.
+    """Copy a snapshot, verify and rename the copy, then delete older checkpoints. Return False if stopped.
 
-    Newer ones stay: a snapshot of another node may have been installed meanwhile. Nothing is left of a failure: half a
-    copy would take the space that the next one needs.
+    Newer checkpoints are kept, because another node's snapshot may have been installed in the meantime. A failed copy
+    is deleted, because it would occupy the space that the next attempt needs.
     """
     if index in checkpoints(folder):
-        return True  # a snapshot has brought it along; after a power cut there may be no other way back
+        return True  # an installed snapshot created it; never replace it, as it may be the only recovery point
     draft = folder / _DRAFT
     shutil.rmtree(draft, ignore_errors=True)
     try:
@@ -141,7 +141,7 @@ def _seconds() -> float:
 
 
 def _require_index(folder: Path, index: int) -> None:
-    """Raise StoreDamaged unless the copy opens and holds what it should."""
+    """Raise StoreDamaged unless the copy opens and has the expected applied index."""
     copy = LMDBBackend(folder, read_only=True)
     try:
         found = StateMachine(copy).applied_index

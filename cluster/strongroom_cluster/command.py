@@ -1,7 +1,7 @@
-"""Log commands: versioned msgpack, everything that applying needs and nothing that could differ between nodes.
+"""Log commands: versioned msgpack with everything needed to apply them, and nothing that varies between nodes.
 
-A write command is `[1, [key, payload, key, payload, ...]]`: payload is the record without its index (flags | body),
-or nil to delete. Several transactions travel in one command, in their order.
+A write command is `[1, [key, payload, key, payload, ...]]`. A payload is the record without its index (flags | body),
+or nil to delete. One command can hold several transactions, in order.
 """
 
 from collections.abc import Iterable
@@ -14,7 +14,7 @@ from strongroom_storage.log import Operation
 
 VERSION_WRITE: Final = 1
 
-# Larger than the largest transaction with a full batch before it; a longer one is refused unread.
+# Larger than a full batch plus the largest transaction. A longer command is rejected before parsing.
 COMMAND_BYTES_MAX: Final = 32 << 20
 
 _PAYLOAD_TYPES: Final = frozenset({bytes, type(None)})
@@ -23,7 +23,7 @@ _pack = msgpack.Packer(use_bin_type=True).pack
 
 
 def encode_write(operations: Iterable[Operation]) -> bytes:
-    """The command that carries out the operations in order."""
+    """Encode a command that performs the operations in order."""
     flat: list[bytes | None] = []
     for operation in operations:
         flat += operation
@@ -32,7 +32,7 @@ def encode_write(operations: Iterable[Operation]) -> bytes:
 
 
 def decode_write(command: bytes) -> list[bytes | None]:
-    """Keys and payloads, alternating. Raises CommandInvalid for anything `encode_write` does not write."""
+    """Decode a write command into alternating keys and payloads. Raises CommandInvalid if it is malformed."""
     if len(command) > COMMAND_BYTES_MAX:
         raise CommandInvalid("a command is too large")
     try:
@@ -49,7 +49,7 @@ def decode_write(command: bytes) -> list[bytes | None]:
 
 
 def _is_flat(flat: list[object]) -> bool:
-    """Whether keys are bytes that begin with no zero, and payloads bytes or nil; neither is empty."""
+    """Return whether all keys are non-empty bytes without a leading NUL, and payloads non-empty bytes or nil."""
     keys, payloads = flat[::2], flat[1::2]
     if not keys:
         return True

@@ -2,32 +2,32 @@
 
 
 class ClusterError(Exception):
-    """Anything the log refuses or cannot do."""
+    """The base class of cluster errors."""
 
 
 class ProposalRefused(ClusterError):
-    """The log did not take a command; nothing happened."""
+    """The log rejected a command; nothing was written."""
 
 
 class ProposalFull(ProposalRefused):
-    """There is no space for a command, here or on too many others; nothing happened, and reads go on."""
+    """This node or too many others have no space for a command. Nothing was written, and reads still work."""
 
 
 class ProposalUnknown(ClusterError):
-    """The log took a command and then failed; it may or may not survive."""
+    """The log accepted a command and then failed; the command may or may not be committed."""
 
 
 class ProposalUndecided(ProposalUnknown):
-    """No majority answered in time. The log goes on, and the command may still happen."""
+    """No quorum responded in time. The log is still running, and the command may still be committed."""
 
 
 class CommandInvalid(ClusterError):
-    """Bytes from the log are not a command this program knows."""
+    """A log entry is not a command that this version understands."""
 
 
 class JournalDamaged(ClusterError):
-    """The journal holds something that no interrupted write explains. Names file, offset and index."""
+    """The journal has corruption that an interrupted write cannot explain. Names the file, offset and index."""
 
 
 class JournalFull(ClusterError):
-    """There is no space for what was to be written, and it is not in the file; it may be tried again."""
+    """The disk has no space for an entry. The entry is not in the journal, and the write may be retried."""

@@ -1,8 +1,8 @@
-"""Formats: what programs of several versions can read of each other, by number. Pure.
+"""Format versions, which determine what nodes of different releases can exchange. Pure.
 
-While a cluster is upgraded node by node, its members are of two versions. In the handshake of a connection each side
-says which formats it reads, so that the other one sends nothing newer. What all members have to read, in the log and
-in the store, is in the newest format that all of them read, `Members.format`. DESIGN.md says how to add something.
+During a rolling upgrade, a cluster has members of two versions. Each side lists its formats in the connection
+handshake, so that the other sends nothing newer. The log and the store use `Members.format`, the latest format that all
+members can read. DESIGN.md explains how to extend a format.
 """
 
 from collections.abc import Mapping
@@ -10,16 +10,16 @@ from typing import Final
 
 import msgspec
 
-# That of the first release, which refuses a message with one field more and stops at a log entry of an unknown kind.
+# The format of the first release, which rejects messages with extra fields and stops at an unknown kind of log entry.
 OLDEST: Final = 1
-# To be counted up with the first change after a release that must know whether all members can read it.
+# Increment this with the first change after a release that depends on whether all members can read it.
 NEWEST: Final = 2
 
 
 class Shape(msgspec.Struct, frozen=True, array_like=True):
-    """A message between nodes, `[code, field, ...]`; `tag` is the code, and those of a release never change.
+    """A message between nodes, `[code, field, ...]`. `tag` is the code, which never changes once released.
 
-    New fields come last, with a default. A program leaves out the fields and the messages that it does not know.
+    New fields go last and have a default. A node ignores unknown fields and unknown messages.
     """
 
 
@@ -32,14 +32,14 @@ _decode_head: Final = msgspec.msgpack.Decoder(_Head).decode
 
 
 def protocols(name: str) -> dict[str, int]:
-    """What this program offers in a handshake, the newest first, and the format that each stands for."""
+    """Return the protocol names to offer in a handshake, latest first, each mapped to its format."""
     return {f"{name}/{number}": number for number in range(NEWEST, 0, -1)}
 
 
 def encode_oldest(message: Shape, known: Mapping[type[Shape], int]) -> bytes | None:
-    """A message as the first release can read it, None if that has no such message.
+    """Encode a message for the first release, or return None if that release lacks the message type.
 
-    `known` is how many fields that release had in each.
+    `known` maps each type to the number of fields that it had in that release.
     """
     if type(message) not in known:
         return None
@@ -48,7 +48,7 @@ def encode_oldest(message: Shape, known: Mapping[type[Shape], int]) -> bytes | N
 
 
 def is_newer(body: bytes | memoryview, codes: frozenset[int]) -> bool:
-    """Whether bytes that could not be decoded are a message of a kind that only later programs know."""
+    """Return whether undecodable bytes are a message of a type that only later versions know."""
     try:
         return _decode_head(body).code not in codes
     except (msgspec.MsgspecError, UnicodeDecodeError):

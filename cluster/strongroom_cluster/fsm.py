@@ -1,4 +1,4 @@
-"""The state machine: applies commands to a backend. Deterministic: one log gives one store, byte for byte."""
+"""The state machine, which applies commands to a backend. The same log always produces the same bytes."""
 
 from collections.abc import Iterable
 from struct import Struct
@@ -9,25 +9,25 @@ from strongroom_cluster.traces import SIGNED, Traces
 from strongroom_storage.backend import Backend, Change
 from strongroom_storage.entry import APPLIED_KEY, GENERATION_PREFIX, INDEX
 
-# Key prefix to the counter that says how often anything below it changed; the first prefix that fits counts.
+# Maps a key prefix to the generation counter that tracks changes under it. The first matching prefix wins.
 GENERATION_CLASSES: Final = {
     b"sys/policy/": b"policy",
     b"core/mounts/": b"mounts",
     b"core/auth/": b"mounts",
-    # What many callers depend on, apart from what each has for itself: every first login changes the latter.
+    # Groups affect many callers, so they are counted apart from per-caller data, which every first login changes.
     b"identity/group/id/": b"groups",
     b"identity/group/parent/": b"groups",
     b"identity/": b"identity",
     b"sys/quota/": b"quota",
     b"core/config/": b"config",
-    # What opens the barrier: another node may have changed it (`Barrier.refresh`).
+    # The keys of the barrier, which another node may have changed (`Keys.refresh`).
     b"core/keyring": b"keys",
     b"core/seal": b"keys",
     b"core/recovery": b"keys",
     b"core/hsm/": b"keys",
 }
 _CLASS_PREFIXES: Final = tuple(GENERATION_CLASSES)
-# Most keys belong to no class: one look at how they begin is a tenth of trying every prefix.
+# Most keys belong to no class. One set lookup of their first bytes is ten times faster than trying every prefix.
 _BEGINNING_BYTES: Final = min(map(len, _CLASS_PREFIXES))
 _BEGINNINGS: Final = frozenset(prefix[:_BEGINNING_BYTES] for prefix in (*_CLASS_PREFIXES, SIGNED))
 
@@ -35,7 +35,7 @@ _APPLIED: Final = Struct(">QQ")
 
 
 class StateMachine:
-    """Applies commands in order. `applied` is (index, term) of the last one, kept with what it changed."""
+    """Applies commands in order. The index and term of the last one are stored atomically with its changes."""
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
@@ -45,15 +45,15 @@ class StateMachine:
         self.reload()
 
     def reload(self) -> None:
-        """Look again at what the backend holds; needed after it was replaced whole."""
+        """Reread the applied position from the backend. Call this after the entire store was replaced."""
         record = self.backend.get(APPLIED_KEY)
         self.applied_index, self.applied_term = (0, 0) if record is None else _APPLIED.unpack(record)
         self.traces.lose()
 
     def apply(self, index: int, term: int, command: bytes) -> None:
-        """Carry out the command at `index`, which follows the last one.
+        """Apply the command at `index`, which must follow the last one.
 
-        Raises CommandInvalid, and then nothing happened.
+        Raises CommandInvalid without changing anything.
         """
         if index != self.applied_index + 1:
             raise ValueError(f"command {index} does not follow {self.applied_index}")
@@ -77,12 +77,12 @@ class StateMachine:
             self.traces.note(index, keys)
 
     def begin(self, index: int, term: int) -> None:
-        """Take note of the entry at `index`, with which a node begins to lead."""
+        """Apply the no-op entry at `index` with which a leader starts its term."""
         self.advance(index, term)
         self.traces.begin(term)
 
     def advance(self, index: int, term: int, changes: Iterable[Change] = ()) -> None:
-        """Make changes that are not a write command, if any, the effect of the entry at `index`."""
+        """Apply `changes`, if any, and record `index` as applied, in one atomic step."""
         if index != self.applied_index + 1:
             raise ValueError(f"entry {index} does not follow {self.applied_index}")
         self.backend.apply([*changes, (APPLIED_KEY, _APPLIED.pack(index, term))])

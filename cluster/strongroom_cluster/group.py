@@ -1,4 +1,4 @@
-"""Group commit: transactions that wait together travel in one log command, and so share one sync."""
+"""Group commit: queued transactions are batched into one log command, and so share one sync."""
 
 import asyncio
 import time
@@ -17,16 +17,16 @@ from strongroom_storage.errors import CommitUnknown, LogBusy, LogFailed, LogFull
 from strongroom_storage.log import Operation
 from strongroom_storage.ticket import Ticket
 
-# A batch of 256 keeps a sync under one millisecond on common disks; 512 KiB keeps heartbeats flowing beside it.
+# A batch of 256 syncs in under a millisecond on common disks; 512 KiB is small enough not to delay heartbeats.
 BATCH_WRITES_MAX: Final = 256
 BATCH_BYTES_MAX: Final = 512 << 10
 
-# About a second of work on a slow disk. Beyond it an early refusal serves clients better than a late answer.
+# About a second of work on a slow disk. Beyond it, a quick rejection serves clients better than a late response.
 QUEUE_WRITES_MAX: Final = 16_384
 QUEUE_BYTES_MAX: Final = 64 << 20
 
-# Who has just been answered often writes again at once, and a command costs many times what a write in it does. So it
-# waits until as many writes have come as there were lately, but no longer than so many times what the last one took.
+# A client that has just received a response often writes again at once, and a command costs far more than one write in
+# it. So a batch waits to reach its recent size, but at most this multiple of the previous command's latency.
 _PATIENCE: Final = 2.0
 GATHER_SECONDS_MAX: Final = 0.01
 
@@ -38,9 +38,9 @@ class _Waiting(NamedTuple):
 
 
 class GroupCommit:
-    """The `WriteLog` of the storage layer over any ordered log. `clock` gives seconds.
+    """Implements the storage layer's `WriteLog` on any ordered log. `clock` returns seconds.
 
-    `shortage` says what has to be free before writes that are refused for want of space are taken again.
+    `shortage` returns a message that states how much space must be freed before writes are accepted again.
     """
 
     def __init__(
@@ -50,15 +50,15 @@ class GroupCommit:
         self._shortage = shortage
         self._clock = clock
         self._proposed_at = 0.0
-        self._is_proposed = False  # a command is under way; there is one at a time
+        self._is_proposed = False  # a command is in flight; there is at most one
         self._queue: deque[_Waiting] = deque()
         self._queued_bytes = 0
         self._is_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
-        self._expected = 0  # writes under way or waiting when the last command was settled
-        self._patience = 0.0  # how long the next one may wait for as many
+        self._expected = 0  # writes in flight or queued when the last command completed
+        self._patience = 0.0  # how long the next batch may wait to reach that size
         self._failure: BaseException | None = None
-        self._newest = Ticket()  # of the write that was queued last; it does not happen without those before it
+        self._newest = Ticket()  # of the last queued write, which commits only if all earlier ones do
         self._newest.settle(0)
         self._drained: list[Callable[[], None]] = []
         self.batches = Ring()  # writes in each command
@@ -66,12 +66,12 @@ class GroupCommit:
 
     @property
     def waiting(self) -> int:
-        """Writes that are queued and not proposed yet."""
+        """Return the number of writes that are queued but not yet proposed."""
         return len(self._queue)
 
     @property
     def is_active(self) -> bool:
-        """Whether this node may write."""
+        """Return whether this node may write."""
         return self._log.is_active and self._failure is None
 
     def admit(self) -> None:
@@ -110,7 +110,7 @@ class GroupCommit:
         return ticket
 
     def renounce(self) -> None:
-        """Everything was replaced: refuse what waits, for it rests on what was there before."""
+        """Reject all queued writes after the store was replaced, because they are based on the old state."""
         while self._queue:
             self._queue.popleft().ticket.fail(LogBusy("a snapshot was restored meanwhile; nothing was written"))
         self._queued_bytes = 0
@@ -124,16 +124,16 @@ class GroupCommit:
             await settled
 
     def refuse_waiting(self) -> None:
-        """Refuse what is queued and not proposed yet: there is no space, and nobody knows for how long."""
+        """Reject all writes that are queued but not yet proposed, because the disk is full indefinitely."""
         self._empty(LogFull, ProposalFull("there is no space left for writes"))
 
     def _note_leadership(self, state: Leadership) -> None:
-        """What was written over the state of one term must not wait for another, even behind a command under way."""
+        """Reject queued writes on losing leadership: a write based on one term's state must not commit in another."""
         if state is not Leadership.ACTIVE:
             self._empty(NotActive, ProposalRefused("this node is not active any more"))
 
     def _plan(self) -> None:
-        """Propose what waits: after this pass of the event loop if it is as much as lately, else a little later."""
+        """Schedule a proposal: for the next loop iteration if the batch has its expected size, or else on a timer."""
         if self._is_scheduled:
             return
         if len(self._queue) >= self._expected or self._queued_bytes >= BATCH_BYTES_MAX:
@@ -193,7 +193,7 @@ class GroupCommit:
                 wake()
 
     def _refuse(self, batch: list[_Waiting], error: BaseException) -> None:
-        """Fail a batch, and all queued after it: they may rest on what it would have written."""
+        """Fail a batch and all writes queued after it, because they may depend on it."""
         is_certain = isinstance(error, ProposalRefused)
         if not is_certain and not isinstance(error, ProposalUndecided):
             self._failure = error
@@ -209,7 +209,7 @@ class GroupCommit:
         self._wake_drained()
 
     def _reason(self, refusal: type[LogBusy | NotActive], reason: str) -> LogBusy | NotActive:
-        """The refusal for want of space; it says how much is wanting."""
+        """Build the error for a rejected write. LogFull states how much space is needed."""
         return refusal(self._shortage() if refusal is LogFull else reason)
 
 

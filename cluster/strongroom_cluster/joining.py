@@ -1,18 +1,16 @@
-"""How a new node proves that it has the cluster's seal, and is let in. No I/O but the kernel's randomness.
+"""The join protocol: a new node proves that it has the cluster's seal, and is admitted. No I/O except randomness.
 
-The proof is about the *join key*, which is derived from the root key. It is stored wrapped by the seal, and that
-wrapped form is given to whoever asks: who can open it has the unseal keys, or the key service, that also open the root
-key. Times are passed in.
+The proof uses the *join key*, which is derived from the root key. It is stored wrapped by the seal, and any client can
+fetch the wrapped form: unwrapping it takes the same unseal keys or KMS as the root key. Times are passed in.
 
-    new node                              active node
-    challenge(node id)              ->    a nonce, sealed under a key derived from the join key
-    proof: MAC of id, address and         checks it and that the members allow it, issues a certificate
-    role under that nonce           ->
-    opens the grant                 <-    certificate, key, authority, members: sealed likewise
+1. The new node requests a challenge for its ID: a nonce, encrypted under a key derived from the join key.
+2. It responds with a proof: a MAC of its ID, address and role under that nonce.
+3. The active node verifies the proof, checks that the membership allows the join, and issues a certificate.
+4. The new node decrypts the grant: its certificate and key, the CA and the members, encrypted like the nonce.
 
-The questions come without any other credentials, from anybody, perhaps over plain HTTP. So a challenge costs the active
-node no memory (what it must know is inside, sealed), a flood of them keeps nobody out, and what is answered can be read
-by none but a holder of the join key. Each challenge is good for one answer, at the node that made it, for a minute.
+These requests are unauthenticated and may use plain HTTP. A challenge is therefore stateless (it carries its own
+encrypted state), a flood of challenges blocks no join, and only a holder of the join key can read the responses. Each
+challenge is valid for one proof, at the node that issued it, for one minute.
 """
 
 import hmac
@@ -41,13 +39,13 @@ CHALLENGE_SECONDS_MAX: Final = 60.0
 CHALLENGE_BYTES_MAX: Final = 1024
 GRANT_BYTES_MAX: Final = 256 << 10
 ANSWERED_MAX: Final = 1024
-# One salt's key seals so many challenges: far below the limit of AES-GCM, whatever a flood asks for.
+# Challenges encrypted under one salt's key: far below the limit of AES-GCM, even during a flood.
 CHALLENGES_OF_SALT_MAX: Final = 1 << 24
 
-# A voter that answered nothing for so long may give way to an emptied node of its name: much longer than a pause of its
-# process or a new connection takes.
+# A voter that has been unreachable this long may be replaced by a wiped node with the same ID. This is much longer than
+# a process pause or a reconnect.
 ABSENT_SECONDS: Final = 5.0
-# Who answered within so long takes part in decisions; a heartbeat comes every 0.05 s, or every 0.5 s in slow networks.
+# A voter that responded within this time counts toward the quorum. Heartbeats come every 0.05 s to 0.5 s.
 PRESENT_SECONDS: Final = 1.0
 
 _SALT_BYTES: Final = 16
@@ -62,16 +60,16 @@ _HOST: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
 
 
 class JoinRefused(ClusterError):
-    """A node is not let in. The words may go to whoever asked."""
+    """A node may not join. The message is safe to return to an unauthenticated client."""
 
 
 class JoinFailed(ClusterError):
-    """What the active node sent cannot be used: another seal, another cluster, or changed on the way."""
+    """The active node's response is unusable: another seal, another cluster, or modified in transit."""
 
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """Who wants to join. A learner for good (`non_voter`) is never promoted. `reads` is the newest format it knows."""
+    """A node that requests to join. A `non_voter` is never promoted. `reads` is the latest format that it supports."""
 
     node_id: str
     address: str  # host:port of its cluster listener
@@ -81,21 +79,21 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """What a new node needs to take part."""
+    """What a new node needs in order to participate in the cluster."""
 
     credentials: Credentials
     members: Members
 
 
 def require_node_id(node_id: str) -> str:
-    """The id. Raises JoinRefused unless it is 1 to 128 letters, digits, dots, dashes and underscores."""
+    """Return the ID. Raises JoinRefused unless it is 1 to 128 letters, digits, dots, dashes and underscores."""
     if not _NODE_ID.fullmatch(node_id):
         raise JoinRefused("a node id is 1 to 128 letters, digits, dots, dashes and underscores, as a name would be")
     return node_id
 
 
 def require_address(address: str) -> str:
-    """The address. Raises JoinRefused unless it is host:port that another node could dial."""
+    """Return the address. Raises JoinRefused unless it is a host:port that another node could dial."""
     host, colon, port = address.rpartition(":")
     if not colon or "://" in address or not read_port(port):
         raise JoinRefused("a cluster address is host:port, with nothing before or after")
@@ -119,9 +117,10 @@ def require_replaceable(
     absent_seconds: float = ABSENT_SECONDS,
     present_seconds: float = PRESENT_SECONDS,
 ) -> None:
-    """Raise JoinRefused unless a voter may be removed for an emptied node of its name, as the active node sees them.
+    """Raise JoinRefused unless a voter may be removed to make way for a wiped node with the same ID.
 
-    One that answers is another machine of the same name. And without the others nobody could decide on the removal.
+    If the voter still responds, the candidate is a different machine with a duplicate ID. The other voters must also
+    have a quorum, or the removal could not be committed.
     """
     voters = {peer.node_id: peer for peer in peers if peer.is_voter}
     old = voters.pop(node_id, None)
@@ -134,9 +133,9 @@ def require_replaceable(
 
 
 def require_admissible(members: Members, candidate: Candidate, peers: Iterable[PeerStatus] = ()) -> None:
-    """Raise JoinRefused unless this node may come in now. `peers` is what the active node sees of the members.
+    """Raise JoinRefused unless the candidate may join now. `peers` is the active node's view of the members.
 
-    A member that comes again has an empty disk and forgot what it had acknowledged: it must be removed first.
+    A member that rejoins has an empty disk and has lost what it acknowledged, so it must be removed first.
     """
     if candidate.reads < members.format:
         raise JoinRefused("the node is of an older version than the cluster: install the version of the other nodes")
@@ -156,7 +155,7 @@ def require_admissible(members: Members, candidate: Candidate, peers: Iterable[P
 
 
 class Challenger:
-    """Makes challenges and checks answers, for one unsealed node. Times are seconds of a clock that never goes back."""
+    """Issues challenges and verifies proofs on an unsealed node. Times are seconds of a monotonic clock."""
 
     def __init__(self, join_key: SecretBytes) -> None:
         self._join_key = SecretBytes(join_key.reveal())
@@ -164,12 +163,12 @@ class Challenger:
         self._answered: dict[bytes, float] = {}
 
     def wipe(self) -> None:
-        """Forget the join key: at seal. Outstanding challenges cannot be answered any more."""
+        """Wipe the join key when the node is sealed. This invalidates outstanding challenges."""
         self._join_key.wipe()
         self._salts = []
 
     def challenge(self, node_id: str, now: float) -> bytes:
-        """A challenge for one node: salt | sealed nonce, id and end. Raises JoinRefused."""
+        """Issue a challenge for one node: salt | encrypted nonce, ID and expiry. Raises JoinRefused."""
         require_node_id(node_id)
         if not self._salts or self._salts[0].aead.sealed >= CHALLENGES_OF_SALT_MAX:
             fresh = random_bytes(_SALT_BYTES)
@@ -179,7 +178,7 @@ class Challenger:
         return current.salt + current.aead.seal(plain, _CHALLENGE + current.salt)
 
     def require_answer(self, challenge: bytes, proof: bytes, candidate: Candidate, now: float) -> None:
-        """Raise JoinRefused unless `proof` shows that `candidate` opened `challenge`; neither counts twice."""
+        """Raise JoinRefused unless `proof` shows that `candidate` decrypted `challenge`. Replays are rejected."""
         require_node_id(candidate.node_id)
         require_address(candidate.address)
         opened = self._opened(challenge)
@@ -198,7 +197,7 @@ class Challenger:
         self._answered[nonce] = end
 
     def seal_grant(self, challenge: bytes, candidate: Candidate, credentials: Credentials, members: Members) -> bytes:
-        """The node's certificate and the members, for whoever answered `challenge`."""
+        """Encrypt the credentials and the membership for the candidate that solved `challenge`."""
         packed = codec.pack(
             [credentials.certificate, credentials.key.reveal(), credentials.trusted, encode_members(members)]
         )
@@ -225,7 +224,7 @@ class _Salt:
 
 
 def answer(join_key: SecretBytes, challenge: bytes, candidate: Candidate) -> bytes:
-    """The proof that this node holds the join key. Raises JoinFailed if the challenge was made with another one."""
+    """Compute the proof that this node has the join key. Raises JoinFailed if the challenge used another key."""
     if not _SALT_BYTES < len(challenge) <= CHALLENGE_BYTES_MAX:
         raise JoinFailed("the challenge has a wrong size")
     try:
@@ -238,7 +237,7 @@ def answer(join_key: SecretBytes, challenge: bytes, candidate: Candidate) -> byt
 
 
 def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate: Candidate) -> Grant:
-    """What the active node granted. Raises JoinFailed."""
+    """Decrypt the active node's grant. Raises JoinFailed."""
     if not _SALT_BYTES < len(sealed) <= GRANT_BYTES_MAX:
         raise JoinFailed("the active node's grant has a wrong size")
     cipher = AEAD(_derive(join_key, sealed[:_SALT_BYTES], _GRANT))
@@ -256,7 +255,7 @@ def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate
 
 
 def derive_join_key(root_key: bytes) -> SecretBytes:
-    """The key that is asked for at the door; it says nothing about the root key. Source: RFC 5869."""
+    """Derive the join key from the root key with HKDF (RFC 5869). It reveals nothing about the root key."""
     return SecretBytes(HKDF(hashes.SHA256(), _KEY_BYTES, None, _JOIN_KEY).derive(root_key))
 
 
@@ -267,7 +266,7 @@ def _derive(join_key: SecretBytes, salt: bytes, purpose: bytes) -> bytes:
 
 
 def _read_challenge(cipher: AEAD, challenge: bytes) -> tuple[bytes, str, float]:
-    """Raises FrameInvalid."""
+    """Decrypt a challenge into its nonce, node ID and expiry. Raises FrameInvalid."""
     nonce, node_id, end, *_ = codec.unpack(cipher.open(challenge, _CHALLENGE + challenge[:_SALT_BYTES], _SALT_BYTES))
     return nonce, node_id, end
 
@@ -278,5 +277,5 @@ def _proof(nonce: bytes, candidate: Candidate) -> bytes:
 
 
 def _bound(challenge: bytes, node_id: str) -> bytes:
-    """Ties a grant to the challenge that it answers."""
+    """Build the associated data that binds a grant to its challenge and node."""
     return codec.pack([_GRANT, challenge, node_id])

@@ -1,4 +1,4 @@
-"""The journal: an append-only log in segments, each record checked, each sync one fdatasync."""
+"""The journal: a segmented, append-only log with checksummed records and one fdatasync per sync."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -25,7 +25,7 @@ from strongroom_storage.files import is_full, sync_folder, write_whole
 
 _log = structlog.get_logger("strongroom.journal")
 
-# Small enough that dropping whole segments frees space soon, large enough that making one is rare.
+# Small enough that deleting segments frees space promptly, and large enough that creating one is rare.
 SEGMENT_BYTES: Final = 16 << 20
 
 
@@ -39,38 +39,38 @@ class Entry:
 
 
 class Journal(Protocol):
-    """Where commands become durable. `sync` may be called on another thread, never beside other methods."""
+    """Durable storage for commands. `sync` may run on another thread, but never concurrently with other methods."""
 
     @property
     def first_index(self) -> int:
-        """Index of the oldest entry held, or of the next one if there is none."""
+        """Return the index of the oldest entry, or of the next entry if the journal is empty."""
         ...
 
     @property
     def last_index(self) -> int:
-        """Index of the newest entry, 0 if there never was one."""
+        """Return the index of the latest entry, or 0 if there has never been one."""
         ...
 
     def append(self, index: int, term: int, data: bytes) -> None:
-        """Queue an entry for the next sync; `index` follows the last one.
+        """Queue an entry for the next sync. `index` must follow the last one.
 
-        Raises JournalFull if there is no room for it; what was appended before is then synced.
+        Raises JournalFull if there is no space for it; earlier entries have then been synced.
         """
         ...
 
     def sync(self) -> None:
-        """Make everything appended durable. After an OSError the journal must not be used any more.
+        """Make all appended entries durable. After an OSError the journal must no longer be used.
 
-        Raises JournalFull if there is no room; what was appended since the last sync is then not in the journal.
+        Raises JournalFull if there is no space; the entries appended since the last sync are then discarded.
         """
         ...
 
     def truncate_after(self, index: int) -> None:
-        """Forget all entries above `index`, durably."""
+        """Durably delete all entries after `index`."""
         ...
 
     def replay(self, after: int) -> Iterator[Entry]:
-        """The entries with an index above `after`, in order."""
+        """Yield the entries with an index above `after`, in order."""
         ...
 
     def close(self) -> None:
@@ -79,25 +79,25 @@ class Journal(Protocol):
 
 
 class MemoryJournal:
-    """No journal: what dev mode and tests use. Nothing is durable."""
+    """A journal that stores nothing, for dev mode and tests."""
 
     def __init__(self) -> None:
         self.first_index = 1
         self.last_index = 0
 
     def append(self, index: int, term: int, data: bytes) -> None:  # noqa: ARG002  -- nothing is kept
-        """Count the entry."""
+        """Record the entry's index only."""
         self.last_index = index
 
     def sync(self) -> None:
         """Do nothing."""
 
     def truncate_after(self, index: int) -> None:
-        """Count on from there."""
+        """Set the last index."""
         self.last_index = index
 
     def replay(self, after: int) -> Iterator[Entry]:  # noqa: ARG002  -- nothing was kept
-        """Nothing."""
+        """Yield no entries."""
         return iter(())
 
     def close(self) -> None:
@@ -105,13 +105,14 @@ class MemoryJournal:
 
 
 class FileJournal:
-    """The journal in a folder. Opening checks every record.
+    """A journal in a directory. Opening it verifies every record.
 
-    Raises JournalDamaged unless all is well but for an interrupted write at the very end, which is cut off. Segments
-    that hold nothing above `trusted_index`, because a trusted store has applied it all, are checked when replayed only.
-    With `rewrite` the newest segment is written again: after a failed or unfinished sync the kernel may hold pages
-    that it believes to be on the disk and that are not. With `create` an absent journal begins here and now, so that
-    a store without one is known to be damaged, not new.
+    An interrupted write at the very end is truncated; any other corruption raises JournalDamaged. Segments with no
+    entry above `trusted_index`, which a trusted store has already applied, are verified only when replayed.
+
+    `rewrite` writes the latest segment again, because after a failed or incomplete sync the kernel may consider pages
+    clean that never reached the disk. `create` starts a missing journal immediately, so that a store without a journal
+    can be recognized as corrupt instead of new.
     """
 
     def __init__(
@@ -143,16 +144,16 @@ class FileJournal:
 
     @property
     def first_index(self) -> int:
-        """Index of the oldest entry held, or of the next one if there is none."""
+        """Return the index of the oldest entry, or of the next entry if the journal is empty."""
         return self._segments[0].first if self._segments else self.last_index + 1
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of all records held."""
+        """Return the total size of all records."""
         return sum(segment.end - HEAD_BYTES for segment in self._segments) + self._buffered
 
     def append(self, index: int, term: int, data: bytes) -> None:
-        """Queue an entry; a full segment is synced and followed by a new one first. Raises JournalFull."""
+        """Queue an entry. If the segment is full, sync it and start a new one first. Raises JournalFull."""
         if index != self.last_index + 1 and (self._segments or self.last_index):
             raise ValueError(f"entry {index} does not follow {self.last_index}")
         encoded = record.encode(index, term, self._durable, data)
@@ -184,9 +185,9 @@ class FileJournal:
         self._durable = self.last_index
 
     def _take_back(self, segment: Segment) -> None:
-        """Forget what could not be written, which some file systems find out only then, and cut off what was.
+        """Discard buffered entries and truncate a partial write. Some file systems run out of space only on write.
 
-        A sync would have to be given up for good; but nothing was synced yet. The segment takes nothing more.
+        A failed sync would be fatal, but a failed write is recoverable. The segment accepts no further entries.
         """
         self._buffer.clear()
         self._buffered = 0
@@ -196,7 +197,7 @@ class FileJournal:
         segment.size = segment.end
 
     def replay(self, after: int) -> Iterator[Entry]:
-        """The entries above `after`; one segment is in memory at a time."""
+        """Yield the entries after index `after`, holding one segment in memory at a time."""
         for position, segment in enumerate(self._segments):
             following = self._segments[position + 1] if position + 1 < len(self._segments) else None
             if following is not None and following.first <= after + 1:
@@ -216,16 +217,16 @@ class FileJournal:
             at += header.record_bytes
 
     def forget_before(self, index: int) -> list[Path]:
-        """Let go of segments whose entries are all below `index`; the caller deletes the files, in their order."""
+        """Drop the segments whose entries are all below `index`. The caller deletes the returned files in order."""
         forgotten: list[Path] = []
         while len(self._segments) > 1 and self._segments[1].first <= index:
             forgotten.append(self._segments.pop(0).path)
         return forgotten
 
     def truncate_after(self, index: int) -> None:
-        """Forget all entries above `index`, durably, whether synced or not; later segments go first, newest first.
+        """Durably delete all entries after `index`, whether synced or not.
 
-        After a crash midway a prefix of the log is left that still holds all entries up to `index`.
+        Segments are deleted latest first, so a crash leaves a prefix of the log with all entries up to `index`.
         """
         if index >= self.last_index:
             return
@@ -245,7 +246,7 @@ class FileJournal:
         self._file = os.open(segment.path, os.O_RDWR | os.O_CLOEXEC)
 
     def _offset_after(self, segment: Segment, index: int) -> int:
-        """Where the entry that follows `index` begins, or the end of what was written."""
+        """Return the offset of the entry after `index`, or the end of the written data."""
         buffer = segment.path.read_bytes()
         at = HEAD_BYTES
         for _ in range(segment.first, index + 1):
@@ -256,9 +257,9 @@ class FileJournal:
         return at
 
     def reset(self, index: int) -> None:
-        """Forget everything; the next entry is `index` + 1. The caller holds a durable store that has applied `index`.
+        """Delete all entries and continue at `index` + 1. The caller must have a durable store at `index`.
 
-        After a crash midway there may be no segment left: the caller knows, and does it again.
+        A crash may leave no segment at all; the caller must detect that and repeat the reset.
         """
         self._buffer.clear()
         self._buffered = 0
@@ -270,10 +271,10 @@ class FileJournal:
         self._begin_segment(index + 1, 0)
 
     def exchange(self, prepared: Path, old: Path, index: int) -> None:
-        """Forget everything, as `reset` does, without deleting or making a file.
+        """Discard all entries like `reset`, but only by renaming directories.
 
-        `prepared` is the folder of a journal that was reset to `index` and closed; this one's goes to `old`. After a
-        crash midway there may be no folder: the caller knows, and makes one.
+        `prepared` is the directory of a journal that was reset to `index` and closed. The current directory is moved to
+        `old`. A crash may leave no directory; the caller must detect that and create one.
         """
         self._buffer.clear()
         self._buffered = 0
@@ -287,16 +288,16 @@ class FileJournal:
         self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
 
     def close(self) -> None:
-        """Release the file. What was appended and not synced is lost."""
+        """Close the file. Entries that were appended but not synced are lost."""
         if self._file >= 0:
             os.close(self._file)
             self._file = -1
 
     def _begin_segment(self, first: int, room: int) -> None:
-        """Make the next segment: nothing has its name until it is whole and durable."""
+        """Create the next segment. The file gets its final name only when it is complete and durable."""
         path = segment_path(self._folder, first)
         draft = path.with_suffix(".new")
-        replaces = bool(self._segments) and self._segments[-1].path == path  # one that is empty and took nothing more
+        replaces = bool(self._segments) and self._segments[-1].path == path  # an empty segment that ran out of space
         size = max(self._segment_bytes, HEAD_BYTES + room)
         try:
             file = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)

@@ -1,6 +1,6 @@
-"""The cluster port: mutual TLS 1.3 first, then the protocol of the cluster that both sides chose in the handshake.
+"""The cluster port: a mutual TLS 1.3 handshake, then the cluster protocol negotiated with ALPN.
 
-Strangers can do nothing here but be refused, within limits, and be logged no more often than an operator can read.
+Unauthenticated clients can only be rejected. Their resource use is bounded, and their log messages are rate-limited.
 """
 
 import asyncio
@@ -12,8 +12,8 @@ from typing import Any, Final
 from strongroom_cluster.raft.certificates import Credentials, make_context
 from strongroom_cluster.raft.refusals import Refusals
 
-# Handshakes cost a signature each; more at once would let strangers keep the loop busy. One address may hold a few of
-# them only, so that it cannot keep the members out; there is room for those of a cluster that all dial at once.
+# Each handshake costs a signature, so more at once would let unauthenticated clients saturate the event loop. The
+# per-address limit stops one host from locking out the members. The total allows all members to dial at once.
 HANDSHAKES_MAX: Final = 64
 HANDSHAKES_OF_ADDRESS_MAX: Final = 8
 HANDSHAKE_SECONDS_MAX: Final = 2.0
@@ -25,7 +25,7 @@ MakeLink = Callable[[], asyncio.Protocol]
 
 
 class ClusterListener:
-    """Listens on one address. `protocols` are ALPN names with what makes the answering end of a connection."""
+    """Listens on one address. `protocols` maps ALPN names to factories for the server end of a connection."""
 
     def __init__(
         self,
@@ -43,22 +43,22 @@ class ClusterListener:
         self._handshake_seconds_max = handshake_seconds_max
         self._tasks: set[asyncio.Future[Any]] = set()
         self._open: set[_Newcomer] = set()
-        self._handshakes: Counter[str] = Counter()  # under way, by the address they come from
+        self._handshakes: Counter[str] = Counter()  # in progress, by source address
         self._socket: socket.socket | None = None
         self.renew(credentials)
 
     def renew(self, credentials: Credentials) -> None:
-        """Show another certificate, and trust other authorities, on new connections."""
+        """Use a new certificate and CAs for new connections."""
         self._context = make_context(credentials, is_server=True, protocols=tuple(self.protocols))
 
     def start(self) -> None:
-        """Bind and accept. Raises OSError if the address is taken."""
+        """Bind and start accepting connections. Raises OSError if the address is in use."""
         self._socket = bind_cluster_port(self._host, self.port)
         self.port = self._socket.getsockname()[1]
         self._listen()
 
     async def close(self) -> None:
-        """Accept nothing more; handshakes under way end. Idempotent."""
+        """Stop accepting connections and cancel the handshakes in progress. Idempotent."""
         listening, self._socket = self._socket, None
         if listening is not None:
             asyncio.get_running_loop().remove_reader(listening)
@@ -73,19 +73,19 @@ class ClusterListener:
             asyncio.get_running_loop().add_reader(self._socket, self._accept, self._socket)
 
     def _own(self, work: Awaitable[Any]) -> asyncio.Future[Any]:
-        """Run something until it ends or this is closed."""
+        """Run `work` as a task that `close` cancels."""
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
     def _accept(self, listening: socket.socket) -> None:
-        """Take a call. Not in a task: cancelled at the wrong moment, it would leave a socket that nobody closes."""
+        """Accept a connection. This is a callback, because a canceled task could leak the socket."""
         try:
             call, address = listening.accept()
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
             return
-        except OSError as error:  # no file handle is left, perhaps: it goes on being readable
+        except OSError as error:  # probably out of file descriptors; the socket stays readable, so back off
             self.refusals.refuse(f"cannot accept: {error}", "")
             loop = asyncio.get_running_loop()
             loop.remove_reader(listening)
@@ -102,11 +102,11 @@ class ClusterListener:
         under_way[address[0]] += 1
         newcomer = _Newcomer(self, who)
         answering = self._own(self._answer(newcomer, call))
-        # Not in the task, which may be cancelled before it begins.
+        # Clean up in a callback, because the task may be canceled before it starts.
         answering.add_done_callback(lambda _: self._answered(newcomer, call, address[0]))
 
     async def _answer(self, newcomer: "_Newcomer", call: socket.socket) -> None:
-        """Take a call from a stranger."""
+        """Perform the TLS handshake with an unauthenticated client."""
         try:
             async with asyncio.timeout(self._handshake_seconds_max):
                 await asyncio.get_running_loop().connect_accepted_socket(lambda: newcomer, call, ssl=self._context)
@@ -123,16 +123,16 @@ class ClusterListener:
     # Called by newcomers
 
     def opened(self, newcomer: "_Newcomer") -> None:
-        """A connection is secured."""
+        """Register an authenticated connection."""
         self._open.add(newcomer)
 
     def closed(self, newcomer: "_Newcomer") -> None:
-        """A connection has ended."""
+        """Unregister a closed connection."""
         self._open.discard(newcomer)
 
 
 class _Newcomer(asyncio.Protocol):
-    """A connection whose certificate is good, until it is clear which protocol it speaks; then it passes all on."""
+    """An authenticated connection that delegates all events to the protocol negotiated with ALPN."""
 
     def __init__(self, owner: ClusterListener, who: str) -> None:
         self._owner = owner
@@ -154,26 +154,26 @@ class _Newcomer(asyncio.Protocol):
         self._link.connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
-        """Pass it on."""
+        """Delegate to the negotiated protocol."""
         if self._link is not None:
             self._link.data_received(data)
 
     def eof_received(self) -> bool | None:
-        """Pass it on."""
+        """Delegate to the negotiated protocol."""
         return None if self._link is None else self._link.eof_received()
 
     def pause_writing(self) -> None:
-        """Pass it on."""
+        """Delegate to the negotiated protocol."""
         if self._link is not None:
             self._link.pause_writing()
 
     def resume_writing(self) -> None:
-        """Pass it on."""
+        """Delegate to the negotiated protocol."""
         if self._link is not None:
             self._link.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Pass it on, and free the place."""
+        """Release the connection slot and notify the negotiated protocol."""
         self._owner.closed(self)
         if self._link is not None:
             self._link.connection_lost(exc)

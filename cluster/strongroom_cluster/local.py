@@ -1,4 +1,4 @@
-"""The one-node ordered log: a journal, then the state machine, on one event loop."""
+"""The ordered log of a single node: a journal and a state machine on one event loop."""
 
 import asyncio
 import time
@@ -20,7 +20,7 @@ _log = structlog.get_logger("strongroom.log")
 
 TERM: Final = 1  # one node never holds an election
 
-# The disk is said to be slow at most this often.
+# A sync that takes longer than this logs a warning.
 _SLOW_SYNC_SECONDS: Final = 1.0
 
 
@@ -31,9 +31,9 @@ class _Proposal(NamedTuple):
 
 
 class LocalLog:
-    """`OrderedLog` without other nodes. `on_failure` is called once if a write or an apply fails: it is over then."""
+    """An `OrderedLog` without peers. If a write or an apply fails, it stops and calls `on_failure` once."""
 
-    era = 0  # nothing is restored here
+    era = 0  # this log never restores snapshots
 
     def __init__(self, journal: Journal, machine: StateMachine, on_failure: Callable[[BaseException], None]) -> None:
         self._journal = journal
@@ -50,26 +50,26 @@ class LocalLog:
 
     @property
     def is_active(self) -> bool:
-        """True from `start` until `close` or a failure."""
+        """Return True from `start` until `close` or a failure."""
         return self._state is Leadership.ACTIVE
 
     @property
     def state(self) -> Leadership:
-        """What this node may do."""
+        """Return this node's leadership state."""
         return self._state
 
     @property
     def is_full(self) -> bool:
-        """Never known in advance: each command tries."""
+        """Return False, because a full disk is detected only by attempting a write."""
         return False
 
     @property
     def applied_index(self) -> int:
-        """Index of the last command applied."""
+        """Return the index of the last applied command."""
         return self._machine.applied_index
 
     async def start(self) -> None:
-        """Apply what the journal holds beyond the store, then take writes."""
+        """Replay the journal entries that the store lacks, then accept writes."""
         replayed = 0
         for entry in self._journal.replay(self._machine.applied_index):
             self._machine.apply(entry.index, entry.term, entry.data)
@@ -91,13 +91,13 @@ class LocalLog:
         self._on_applied.append(listener)
 
     async def read_index(self) -> int:
-        """The applied index: one node has nobody to ask."""
+        """Return the applied index, which is always current on a single node."""
         if self._state is not Leadership.ACTIVE:
             raise ProposalRefused("the log is not running")
         return self._machine.applied_index
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
-        """Append a command. Synced before this returns if the disk is fast, else on a thread."""
+        """Append a command. The sync runs inline if the disk is fast, and on a thread otherwise."""
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self._state is not Leadership.ACTIVE:
             acknowledged.set_exception(ProposalRefused("the log is not running"))
@@ -109,7 +109,7 @@ class LocalLog:
         return acknowledged
 
     async def close(self) -> None:
-        """Finish what is in flight, then refuse."""
+        """Wait for commands in flight, then reject further ones."""
         while self._syncing is not None and self._state is Leadership.ACTIVE:
             await asyncio.wait([self._syncing])
             await asyncio.sleep(0)
@@ -120,7 +120,7 @@ class LocalLog:
             self._executor = None
 
     def _round(self) -> None:
-        """Append and sync everything that waits."""
+        """Append and sync all waiting proposals."""
         batch, self._waiting = self._waiting, []
         try:
             batch = self._append(batch)
@@ -140,7 +140,7 @@ class LocalLog:
         self._syncing.add_done_callback(partial(self._synced, batch))
 
     def _append(self, batch: list[_Proposal]) -> list[_Proposal]:
-        """Append proposals to the journal; those that fit."""
+        """Append proposals to the journal and return those that fit."""
         for proposal in batch:
             try:
                 self._journal.append(proposal.at, TERM, proposal.command)
@@ -149,9 +149,9 @@ class LocalLog:
         return batch
 
     def _fitting(self, batch: list[_Proposal], error: JournalFull | StoreFull) -> list[_Proposal]:
-        """The proposals that are in the journal. The others are refused: a full disk is no failure."""
+        """Reject the proposals that are not in the journal, and return the rest. A full disk is not fatal."""
         _log.error("write refused, the disk is full", error=str(error))
-        last = self._journal.last_index  # it may have had to let go of some that were appended, too
+        last = self._journal.last_index  # the journal may also have discarded appended entries
         self._next_index = last + 1
         waiting, self._waiting = self._waiting, []
         self._refuse([other for other in (*batch, *waiting) if other.at > last], str(error), ProposalFull)
@@ -188,7 +188,7 @@ class LocalLog:
             listener(self._machine.applied_index)
 
     def _forget(self, batch: list[_Proposal], error: StoreFull) -> None:
-        """Take out of the journal what the store has no space for. Nobody was told of it."""
+        """Remove the entries that the store has no space for from the journal. They were never acknowledged."""
         try:
             self._journal.truncate_after(self._machine.applied_index)
         except OSError as failure:
@@ -197,7 +197,7 @@ class LocalLog:
             self._fitting(batch, error)
 
     def _fail(self, batch: list[_Proposal], error: BaseException) -> None:
-        """Stop for good. Nobody knows whether the batch is on the disk."""
+        """Stop permanently. It is unknown whether the batch reached the disk."""
         waiting, self._waiting = self._waiting, []
         self._change(Leadership.FAILED)
         for proposal in batch:
@@ -227,7 +227,7 @@ class LocalLog:
 
 
 def _timed(work: Callable[[], None]) -> float:
-    """Do some work; how many seconds it took."""
+    """Call `work` and return its duration in seconds."""
     began = time.perf_counter()
     work()
     return time.perf_counter() - began

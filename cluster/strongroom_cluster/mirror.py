@@ -1,4 +1,4 @@
-"""A node's store as its other processes see it: the same file, mapped for reading, fresh by the writer's word."""
+"""A read-only mapping of a node's store for its worker processes. The writing process confirms its freshness."""
 
 import asyncio
 import time
@@ -14,15 +14,15 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 
 APPLIED_SECONDS: Final = 0.01
-"""How often a mirror looks whether an index has been applied that somebody waits for."""
+"""How often a mirror polls while a caller waits for an index to be applied."""
 
 
 class MirrorLog:
-    """`OrderedLog` in a process that only reads: never active, and as fresh as the process that writes.
+    """The `OrderedLog` of a read-only process. It is never active, and is as fresh as the writing process.
 
-    `ask` gives that process's era once its state is proved to be fresh, and raises ProposalRefused if it cannot know.
-    `standing` gives the era for which that needs no asking, because nobody else could have acknowledged anything; -1
-    for none. An era that was not `ask`ed for since the file was opened counts for nothing: it may be another's file.
+    `ask` returns the writer's era once the writer has proved its state current, or raises ProposalRefused. `standing`
+    returns the era in which no such call is needed because no other node can acknowledge writes, or -1. An era is
+    trusted only if `ask` has confirmed it since the file was opened; otherwise it may belong to another file.
     """
 
     is_active = False
@@ -44,27 +44,27 @@ class MirrorLog:
 
     @property
     def applied_index(self) -> int:
-        """Index of the last command that this process has seen applied."""
+        """Return the index of the last command that this process has seen applied."""
         return self._machine.applied_index
 
     async def read_index(self) -> int:
-        """See what is acknowledged by now. Raises ProposalRefused if the writing process cannot know."""
+        """Catch up with all acknowledged writes. Raises ProposalRefused if the writer cannot prove freshness."""
         if self._standing() != self.era or self.era < 0:
             await self._confirm()
         self.look()
         return self._machine.applied_index
 
     def confirm(self, term: int) -> None:
-        """Nothing: this process never leads."""
+        """Do nothing, because this process never leads."""
 
     async def _confirm(self) -> None:
-        """Have the present state proved. A file is of an era that was reported both before and after it was opened."""
+        """Confirm freshness with the writer. A reopened file needs the same era before and after it was opened."""
         found = await self._ask()
         if found == self.era:
             return
         async with self._reopening:
             while found != self.era:
-                self.era = -1  # what is being answered is made of two states
+                self.era = -1  # requests in progress may mix two states
                 self._backend.reopen()
                 before, found = found, await self._ask()
                 if found == before:
@@ -74,7 +74,7 @@ class MirrorLog:
                         listener()
 
     def look(self) -> None:
-        """See what has been applied. To be done now and then: what this process sees, the writer cannot free."""
+        """Pick up applied changes. Call this periodically: the writer cannot reuse pages that this process pins."""
         self._backend.refresh()
         if self._backend.epoch != self._epoch:
             self._epoch = self._backend.epoch
@@ -83,11 +83,11 @@ class MirrorLog:
                 listener()
 
     async def next_change(self, seconds: float) -> None:
-        """Who is active, the writing process knows: a pause before it is asked again."""
+        """Sleep before the caller retries, because only the writing process tracks leadership."""
         await asyncio.sleep(seconds)
 
     async def until_applied(self, index: int, seconds: float) -> bool:
-        """Wait for an index, at most so long; whether it has come."""
+        """Wait up to `seconds` for an index, and return whether it was applied."""
         deadline = time.monotonic() + seconds
         while self.applied_index < index and time.monotonic() < deadline:
             await asyncio.sleep(APPLIED_SECONDS)
@@ -95,24 +95,24 @@ class MirrorLog:
         return self.applied_index >= index
 
     def propose(self, command: bytes) -> asyncio.Future[int]:  # noqa: ARG002  -- refused whatever it is
-        """Refuse."""
+        """Reject the command."""
         refused: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         refused.set_exception(ProposalRefused("this process only reads"))
         return refused
 
     def watch(self, listener: Callable[[Leadership], None]) -> None:
-        """It never changes."""
+        """Report STANDBY once, because the state never changes."""
         listener(Leadership.STANDBY)
 
     async def start(self) -> None:
-        """Nothing has to run."""
+        """Do nothing."""
 
     async def close(self) -> None:
-        """Nothing runs."""
+        """Do nothing."""
 
 
 class Mirror:
-    """What a process that only reads needs of the layers below; see `MirrorLog`."""
+    """The storage and cluster layers of a read-only process; see `MirrorLog`."""
 
     def __init__(
         self,
@@ -121,21 +121,21 @@ class Mirror:
         standing: Callable[[], int],
         clock: Callable[[], float] = time.time,
     ) -> None:
-        """`folder` is that of the live store. Raises StoreDamaged."""
+        """Map the live store in `folder`. Raises StoreDamaged."""
         self.backend = LMDBBackend(folder, read_only=True)
         self.log = MirrorLog(self.backend, ask, standing)
         self.barrier = Barrier(self.backend, GroupCommit(self.log), clock)
 
     @property
     def applied_index(self) -> int:
-        """Index of the last change seen."""
+        """Return the index of the last change seen."""
         return self.log.applied_index
 
     async def start(self) -> None:
-        """Make sure that the file is the one in place."""
+        """Confirm that the mapped file is the current one."""
         await self.log.read_index()
 
     async def close(self) -> None:
-        """Forget all keys and release the file."""
+        """Wipe all keys and release the file."""
         self.barrier.seal()
         self.backend.close()

@@ -1,18 +1,18 @@
-"""Whether the disk is fast enough to wait for it on the event loop."""
+"""Decide whether the disk is fast enough to sync on the event loop."""
 
 from collections import deque
 from typing import Final
 
 SYNCS_REMEMBERED: Final = 256
-# A sync on the loop costs what it takes; handing it to a thread and back costs its 0.1 ms even if the disk takes none.
-# The mean shows a slow disk, not a busy machine, where now and then a sync waits some milliseconds for a processor.
+# An inline sync blocks the loop for its duration, while a thread handoff costs 0.1 ms even if the sync is instant. The
+# mean detects a slow disk without reacting to a busy machine, where an occasional sync waits milliseconds for a CPU.
 MEAN_SECONDS_MAX: Final = 0.002
 
 
 class Pace:
-    """How long the last syncs took.
+    """The durations of recent syncs.
 
-    `is_shared` while a checkpoint is being written: a sync then waits for some of that as well, whatever the disk.
+    `is_shared` is true while a checkpoint is being written, which delays syncs on any disk.
     """
 
     def __init__(self) -> None:
@@ -22,11 +22,11 @@ class Pace:
 
     @property
     def is_slow(self) -> bool:
-        """Whether the next sync had better be done on a thread."""
+        """Return whether the next sync should run on a thread."""
         return self.is_shared or self._total > MEAN_SECONDS_MAX * SYNCS_REMEMBERED
 
     def note(self, seconds: float) -> None:
-        """A sync has ended."""
+        """Record the duration of a sync."""
         if len(self._seconds) == SYNCS_REMEMBERED:
             self._total -= self._seconds[0]
         self._seconds.append(seconds)

@@ -1,4 +1,4 @@
-"""This node's connections with the others, while it takes part: the cluster's port, consensus and forwarding."""
+"""This node's connections to its peers: the cluster port, consensus and request forwarding."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -14,18 +14,18 @@ from strongroom_cluster.raft.refusals import Refusals
 from strongroom_cluster.raft.transport import PROTOCOLS as CONSENSUS
 from strongroom_cluster.raft.transport import MtlsTransport, Receiver
 
-# What requests on their way, in either direction, may still take when this node stops taking part.
+# How long requests in flight, in either direction, may take to finish when the connections are closed.
 GRACE_SECONDS: Final = 2.0
 
-# For a node that leads no more to answer what it was sent before.
+# How long a former leader has to respond to the requests that it was already sent.
 ABANDON_SECONDS: Final = 0.5
 
 
 class Peering:
-    """Closed until `open`; may be opened and closed again, as the node is unsealed and sealed.
+    """The peer connections, which are opened and closed each time the node is unsealed and sealed.
 
-    `transport` carries consensus; None where a database orders the log. `handler` answers what others forward;
-    `is_member` says who may.
+    `transport` carries consensus messages, and is None if a database orders the log. `handler` handles forwarded
+    requests, and `is_member` decides which peers may send them.
     """
 
     def __init__(
@@ -37,7 +37,7 @@ class Peering:
         self._transport = transport
         self._handler = handler
         self._is_member = is_member
-        self._active = ""  # whom requests are forwarded to
+        self._active = ""  # the node that requests are forwarded to
         self._listener: ClusterListener | None = None
         self._incoming: ForwardReceiver | None = None
         self._outgoing: ForwardSender | None = None
@@ -47,21 +47,21 @@ class Peering:
 
     @property
     def is_open(self) -> bool:
-        """Whether other nodes can be reached and can reach this one."""
+        """Return whether the cluster port is open."""
         return self._listener is not None
 
     @property
     def forwarded_running(self) -> int:
-        """Requests of other nodes that are being answered here."""
+        """Return the number of forwarded requests that this node is handling."""
         return 0 if self._incoming is None else self._incoming.running
 
     @property
     def forwarded_waiting(self) -> int:
-        """Requests of this node that others are answering."""
+        """Return the number of requests that this node has forwarded and is waiting for."""
         return 0 if self._outgoing is None else self._outgoing.flight
 
     def open(self, receiver: Receiver | None, credentials: Credentials) -> None:
-        """Listen and dial. `receiver` takes the messages of consensus. Raises OSError if the address is taken."""
+        """Start listening and dialing. `receiver` gets consensus messages. Raises OSError if the port is in use."""
         self._credentials = credentials
         self._incoming = ForwardReceiver(self._handle, self._is_member, self.refusals)
         protocols: dict[str, MakeLink] = dict.fromkeys(FORWARDING, self._incoming.make_link)
@@ -77,22 +77,22 @@ class Peering:
             self._transport.start(receiver, credentials)
 
     def renew(self, credentials: Credentials) -> None:
-        """Show another certificate, and trust other authorities. Connections of one that has ended soon end, too."""
+        """Use a new certificate and CAs. Connections under a CA that is no longer trusted are closed soon after."""
         self._credentials = credentials
         for part in (self._listener, self._incoming, self._outgoing, self._transport):
             if part is not None:
                 part.renew(credentials)
 
     def keep_members(self) -> None:
-        """End the connections of those who are not members any more."""
+        """Close the connections of nodes that are no longer members."""
         if self._incoming is not None:
             self._incoming.keep_members()
 
     def follow(self, peer: str, address: str) -> None:
-        """Connect with the active node ahead of the first request; an empty `peer` is this one.
+        """Connect to the active node ahead of the first request. An empty `peer` means this node.
 
-        The last one has a little time for what it was sent. A node that stands still, or is cut off, would never
-        answer; its callers get an answer sooner: nobody knows.
+        The previous active node gets a short grace period for pending requests. A frozen or partitioned node would
+        never respond, so those requests then fail with an unknown outcome instead of waiting for their timeout.
         """
         before, self._active = self._active, peer
         if self._outgoing is None:
@@ -109,7 +109,7 @@ class Peering:
     async def forward(
         self, peer: str, address: str, header: Mapping[str, str], payload: bytes, patience_seconds: float
     ) -> Answer:
-        """See `ForwardSender.forward`."""
+        """Forward a request; see `ForwardSender.forward`."""
         if self._outgoing is None:
             raise ForwardRefused("this node does not take part in its cluster")
         if not self._audible.is_set():
@@ -153,7 +153,7 @@ class Peering:
         return response
 
     async def close(self, grace_seconds: float = GRACE_SECONDS) -> None:
-        """Begin nothing more, let what runs for others finish for a while, and hang up. Idempotent."""
+        """Stop accepting requests, let running ones finish within the grace period, then disconnect. Idempotent."""
         listener, incoming, outgoing = self._listener, self._incoming, self._outgoing
         self._listener = self._incoming = self._outgoing = self._credentials = None
         if listener is not None:

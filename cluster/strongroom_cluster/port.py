@@ -1,13 +1,13 @@
-"""What the rest of the system may ask of any ordered log: one node's journal, Raft, a database.
+"""The interface of an ordered log, implemented by a single node's journal, by Raft and by a database.
 
-The contract, which every implementation keeps:
+Every implementation keeps this contract:
 
-- Commands are applied in the order of their indexes, each exactly once per store, on every node.
-- A command is acknowledged when it is durable (on this disk; with Raft on a majority's) and applied on this node.
-- A command proposed after another never happens without it: if the first is refused or lost, so is the second.
-- The result of a proposal is one of three: acknowledged; `ProposalRefused`, and then it never happens; or
-  `ProposalUnknown`, and then it may have happened or may still happen. An implementation that cannot prove a refusal
-  says unknown. Nothing is retried inside.
+- Commands are applied in index order, exactly once per store, on every node.
+- A command is acknowledged when it is durable (on this disk; with Raft, on a quorum) and applied on this node.
+- A command never commits without those proposed before it: if one is rejected or lost, so are the later ones.
+- A proposal is acknowledged, fails with `ProposalRefused` (it never commits), or fails with `ProposalUnknown`.
+- `ProposalUnknown` means that it may have committed or may still commit. Any unproven rejection is reported as such.
+- The log never retries a proposal.
 """
 
 import asyncio
@@ -24,66 +24,66 @@ if TYPE_CHECKING:
 
 
 class Leadership(StrEnum):
-    """What this node may do."""
+    """A node's leadership state."""
 
     ACTIVE = "active"  # orders writes
     STANDBY = "standby"  # follows; another node is or will be active
-    FAILED = "failed"  # stopped after a failure; stays so until it is started again
+    FAILED = "failed"  # stopped after a failure, until the node is restarted
 
 
 class OrderedLog(Protocol):
-    """An ordered log of commands with a state machine behind it. Belongs to the event loop's thread."""
+    """An ordered log of commands with a state machine. Use it only on the event loop's thread."""
 
     @property
     def is_active(self) -> bool:
-        """Whether `propose` may be called on this node."""
+        """Return whether `propose` may be called on this node."""
         ...
 
     @property
     def is_full(self) -> bool:
-        """Whether it is known that proposals are refused for want of space, while this node is active."""
+        """Return whether this active node is known to reject proposals for lack of disk space."""
         ...
 
     @property
     def applied_index(self) -> int:
-        """Index of the last command applied here."""
+        """Return the index of the last command applied on this node."""
         ...
 
     @property
     def era(self) -> int:
-        """How often the whole state was replaced here; what was read before that must not be written after it."""
+        """Return how many times the entire state was replaced. Data read in one era must not be written in another."""
         ...
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
-        """Append a command; the future gives its index when it is acknowledged.
+        """Append a command, and return a future that resolves to its index when it is acknowledged.
 
-        Does not block longer than one fast disk sync. The order of calls is the order of the log. May only be called
-        while `is_active`; otherwise the future raises ProposalRefused. ProposalFull is a refusal for want of space.
+        Blocks for at most one fast disk sync. Commands enter the log in call order. Unless `is_active`, the future
+        raises ProposalRefused. It raises ProposalFull if there is no space.
         """
         ...
 
     async def read_index(self) -> int:
-        """An index such that a read which has applied it is linearizable with everything acknowledged before.
+        """Return an index at which a read is linearizable with all previously acknowledged writes.
 
-        Raises ProposalRefused if this node cannot know (it is cut off, or not a member any more).
+        Raises ProposalRefused if this node cannot determine one, because it is partitioned or no longer a member.
         """
         ...
 
     def watch(self, listener: Callable[[Leadership], None]) -> None:
-        """Call `listener` on each change of leadership, on the event loop; first with the present one."""
+        """Call `listener` on the event loop with the current leadership state, and again on each change."""
         ...
 
     async def start(self) -> None:
-        """Recover, replay what is not applied, and take part."""
+        """Recover, replay unapplied entries, and start participating."""
         ...
 
     async def close(self) -> None:
-        """Let what is in flight finish, then stop. Idempotent."""
+        """Wait for commands in flight, then stop. Idempotent."""
         ...
 
 
 class NodeLog(OrderedLog, Protocol):
-    """The log of a whole node, which applies what it orders."""
+    """The log of a node's core process, which also applies the commands."""
 
     def after_apply(self, listener: Callable[[int], None]) -> None:
         """Call `listener` with the applied index after it grew, on the event loop."""
@@ -91,86 +91,86 @@ class NodeLog(OrderedLog, Protocol):
 
 
 class ClusterLog(OrderedLog, Protocol):
-    """The log of several nodes."""
+    """A log that several nodes share."""
 
     @property
     def members(self) -> Members:
-        """The nodes and their addresses, as far as this one knows."""
+        """Return the members and their addresses, as known to this node."""
         ...
 
     @property
     def leader(self) -> str | None:
-        """Id of the active node, as far as this node knows."""
+        """Return the ID of the active node, as known to this node."""
         ...
 
     @property
     def is_restored(self) -> bool:
-        """Whether a restored snapshot took the store's place when it was last replaced."""
+        """Return whether the last replacement of the store was a snapshot restore."""
         ...
 
 
 class NodeStore(Protocol):
-    """A storage as a node uses it: the barrier over a local copy of the state, and the log that orders changes."""
+    """A node's storage: the barrier over a local copy of the state, and the log that orders changes."""
 
     @property
     def barrier(self) -> Barrier:
-        """Reads and writes what is stored."""
+        """Return the barrier through which data is read and written."""
         ...
 
     @property
     def log(self) -> NodeLog:
-        """The order of all changes."""
+        """Return the log that orders all changes."""
         ...
 
     @property
     def applied_index(self) -> int:
-        """Index of the last change applied."""
+        """Return the index of the last applied change."""
         ...
 
     @property
     def shared(self) -> LMDBBackend | None:
-        """The file with the live state, which other processes of the node may map; None if there is no file."""
+        """Return the live store that the node's other processes may map, or None if there is no file."""
         ...
 
     async def start(self) -> None:
-        """Make ready for reading. Raises StoreDamaged."""
+        """Prepare the store for reading. Raises StoreDamaged."""
         ...
 
     async def close(self) -> None:
-        """Finish what is queued, forget all keys, release the files. Idempotent."""
+        """Finish queued writes, wipe all keys and release the files. Idempotent."""
         ...
 
 
 class NodeSettings(Protocol):
-    """How a node is known to the others."""
+    """The settings that identify a node to its peers."""
 
     @property
     def node_id(self) -> str:
-        """Its id."""
+        """Return the node's ID."""
         ...
 
 
 class ClusterStore(Protocol):
-    """The storage of several nodes, as its parts that all kinds have in common use it."""
+    """The interface common to all kinds of clustered storage."""
 
     @property
     def settings(self) -> NodeSettings:
-        """How this node is known to the others."""
+        """Return the settings that identify this node to its peers."""
         ...
 
     @property
     def barrier(self) -> Barrier:
-        """Reads and writes what is stored."""
+        """Return the barrier through which data is read and written."""
         ...
 
     @property
     def log(self) -> ClusterLog:
-        """The order of all changes."""
+        """Return the log that orders all changes."""
         ...
 
     @property
     def peering(self) -> "Peering":
-        """The connections with the other nodes."""
+        """Return the connections to the other nodes."""
         ...
 
     def set_silent(self, *, is_silent: bool) -> None:
@@ -178,5 +178,5 @@ class ClusterStore(Protocol):
         ...
 
     def moment(self) -> tuple[Moment, int, int]:
-        """The present state, which may be read on another thread, with the index and the term of its last entry."""
+        """Return a point-in-time view, readable on another thread, with the index and term of its last entry."""
         ...

@@ -1,4 +1,4 @@
-"""Ports as people write them."""
+"""Parse TCP port numbers."""
 
 from typing import Final
 
@@ -7,7 +7,7 @@ _PORT_MAX: Final = 65_535
 
 
 def read_port(text: str) -> int | None:
-    """The port, None if the text is none. 0 is one: some say so that any will do. More digits are not read at all."""
+    """Parse a port number, or return None if it is invalid. Port 0, meaning any free port, is valid."""
     if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX):
         return None
     port = int(text)

@@ -1,8 +1,9 @@
-"""One record of the journal, and what damage to it means. Pure.
+"""Encode journal records, and distinguish torn writes from corruption. Pure.
 
-Record: data length (4) | index (8) | term (8) | durable index (8) | CRC of the data (4) | CRC of the header (4) |
-data | end mark (1). All big-endian; CRC is CRC-32. The *durable index* is the index up to which everything was synced
-when the record was written: it distinguishes an interrupted sync (whose records nobody relies on) from damage.
+Record: data length (4) | index (8) | term (8) | durable index (8) | CRC of the data (4) | CRC of the header (4) | data
+| end mark (1). All fields are big-endian; CRC is CRC-32. The *durable index* is the last index that had been synced
+when the record was written. It distinguishes an interrupted sync, whose records were never acknowledged, from
+corruption.
 """
 
 from dataclasses import dataclass
@@ -16,10 +17,10 @@ _CRC: Final = Struct(">I")
 HEADER_BYTES: Final = _FIELDS.size + _CRC.size
 OVERHEAD_BYTES: Final = HEADER_BYTES + 1
 
-# Not zero: a record whose write stopped midway in a zeroed file ends in a zero, a damaged one does not.
+# Nonzero, because a torn record in a zero-filled file ends in a zero, while a corrupt one does not.
 END_MARK: Final = 0xA5
 
-# Disks write sectors of at least this size whole or not at all.
+# Disks write sectors of at least this size atomically.
 SECTOR_BYTES: Final = 512
 
 DATA_BYTES_MAX: Final = 64 << 20
@@ -37,27 +38,27 @@ class Header:
 
     @property
     def record_bytes(self) -> int:
-        """Size of the whole record."""
+        """Return the size of the entire record."""
         return OVERHEAD_BYTES + self.length
 
 
 class State(Enum):
-    """What lies at an offset."""
+    """The state of the record at an offset."""
 
     END = "end"  # nothing was written here
     GOOD = "good"
-    TORN = "torn"  # a write stopped midway
+    TORN = "torn"  # a write was interrupted
     DAMAGED = "damaged"  # no interrupted write explains this
 
 
 def encode(index: int, term: int, durable: int, data: bytes) -> bytes:
-    """The record for `data`."""
+    """Encode a record for `data`."""
     fields = _FIELDS.pack(len(data), index, term, durable, crc32(data))
     return b"".join((fields, _CRC.pack(crc32(fields)), data, bytes([END_MARK])))
 
 
 def decode_header(buffer: bytes | memoryview, at: int) -> Header | None:
-    """The header at an offset, or None if its CRC or length is wrong."""
+    """Decode the header at an offset, or return None if its CRC or length is invalid."""
     if at + HEADER_BYTES > len(buffer):
         return None
     if _CRC.unpack_from(buffer, at + _FIELDS.size)[0] != crc32(buffer[at : at + _FIELDS.size]):
@@ -67,14 +68,14 @@ def decode_header(buffer: bytes | memoryview, at: int) -> Header | None:
 
 
 def data_of(buffer: bytes | memoryview, at: int, header: Header) -> bytes | None:
-    """The data of the record at an offset, or None if it is not whole."""
+    """Return the data of the record at an offset, or None if it is truncated or fails its CRC."""
     start = at + HEADER_BYTES
     data = bytes(buffer[start : start + header.length])
     return data if len(data) == header.length and crc32(data) == header.data_crc else None
 
 
 def judge(buffer: bytes, at: int) -> tuple[State, Header | None]:
-    """What lies at offset `at` of a file whose end is the end of `buffer`; bytes beyond count as never written."""
+    """Classify the record at offset `at`. Bytes beyond the end of `buffer` count as never written."""
     header = decode_header(buffer, at)
     if header is not None:
         if data_of(buffer, at, header) is not None:
@@ -87,7 +88,7 @@ def judge(buffer: bytes, at: int) -> tuple[State, Header | None]:
 
 
 def _is_header_torn(buffer: bytes, at: int, written: int) -> bool:
-    """Whether a header is bad because only its beginning, or only one of its sectors, was written."""
+    """Return whether a header is invalid because only its start, or only one of its sectors, was written."""
     if written < at + HEADER_BYTES:
         return True
     border = at - at % SECTOR_BYTES + SECTOR_BYTES
@@ -96,7 +97,7 @@ def _is_header_torn(buffer: bytes, at: int, written: int) -> bool:
 
 
 def _is_body_torn(buffer: bytes, at: int, header: Header) -> bool:
-    """Whether data is bad because its end, or a whole sector of it, was never written."""
+    """Return whether the data is invalid because its end, or an entire sector of it, was never written."""
     end = at + header.record_bytes
     if end > len(buffer) or buffer[end - 1] == 0:
         return True
@@ -108,9 +109,9 @@ def _is_body_torn(buffer: bytes, at: int, header: Header) -> bool:
 
 
 def find_witness(buffer: bytes, at: int, index: int) -> tuple[int, Header] | None:
-    """The first whole record after offset `at` that was written when `index` was durable; its offset and header.
+    """Return the offset and header of the first intact record after `at` that shows `index` to be durable.
 
-    Wherever it begins: the record at `at` may have lost its length. Linear in the bytes written.
+    Every offset is searched, because the length of the record at `at` may be corrupt. Runs in linear time.
     """
     written = buffer.rstrip(b"\x00") + b"\x00"
     # Indexes after this one share their upper five bytes with it, or with it plus 2**24.

@@ -1,7 +1,7 @@
-"""What to trust when a store is opened.
+"""Decide which files to trust when a store is opened.
 
-The truth is the last checkpoint and the journal after it. The live store is only trusted if nothing but a process can
-have died since it was written: it was closed cleanly, or this machine has not been booted since.
+The source of truth is the last checkpoint plus the journal after it. The live store is trusted only if it cannot have
+suffered a power failure: it was closed cleanly, or the machine has not rebooted since it was written.
 """
 
 import fcntl
@@ -25,32 +25,32 @@ _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 @dataclass(frozen=True, slots=True)
 class Marker:
-    """What the last process that had the store open left behind."""
+    """The state file left by the last process that opened the store."""
 
     boot: str
     is_clean: bool
     format: int = FORMAT
 
     def vouches(self, boot: str) -> bool:
-        """Whether the live store is whole: it was closed, or nothing but its process can have died since."""
+        """Return whether the live store is intact: it was closed cleanly, or the machine has not rebooted."""
         return self.is_clean or (self.boot == boot and bool(boot))
 
 
 class Source(Enum):
     """Where the live store comes from."""
 
-    FRESH = "fresh"  # there was nothing
+    FRESH = "fresh"  # a new, empty store
     LIVE = "live"
-    CHECKPOINT = "checkpoint"  # the newest one, then the journal
-    JOURNAL = "journal"  # no checkpoint was ever needed: the journal from its first entry
+    CHECKPOINT = "checkpoint"  # the latest checkpoint, then the journal
+    JOURNAL = "journal"  # no checkpoint exists yet: the journal from its first entry
 
 
 def choose(
     marker: Marker | None, boot: str, checkpoint: int | None, *, has_live: bool, journal_first: int | None
 ) -> Source:
-    """Where the live store is to come from; `journal_first` is None without a journal. Raises StoreDamaged.
+    """Choose the source of the live store. `journal_first` is None without a journal. Raises StoreDamaged.
 
-    `boot` identifies this boot of the machine; empty if unknown, and then only a clean store is trusted.
+    `boot` is the machine's boot ID. If it is empty, only a cleanly closed store is trusted.
     """
     if has_live and marker is not None and marker.vouches(boot):
         return Source.LIVE
@@ -73,9 +73,9 @@ _ADVICE: Final = "restore the whole storage folder from a copy, or restore a sna
 
 
 class Folder:
-    """The folder of a durable store: `lock`, `state`, `store/`, `journal/`, `checkpoint-<index>/`.
+    """The directory of a durable store: `lock`, `state`, `store/`, `journal/`, `checkpoint-<index>/`.
 
-    Opening takes the lock, which ends with the process. Raises StoreLocked.
+    Opening it acquires the lock, which is released when the process exits. Raises StoreLocked.
     """
 
     def __init__(self, path: Path) -> None:
@@ -92,7 +92,7 @@ class Folder:
             raise StoreLocked(f"{path} is open in another process") from error
 
     def prepare(self) -> tuple[Source, bool]:
-        """Put the live store in place; where it came from, and whether the last process closed it.
+        """Rebuild the live store if necessary. Return its source and whether the last shutdown was clean.
 
         Raises StoreDamaged.
         """
@@ -107,7 +107,7 @@ class Folder:
         return source, marker is not None and marker.is_clean
 
     def marker(self) -> Marker | None:
-        """What the last process left, None if there was none. Raises StoreDamaged for a newer format."""
+        """Read the last process's marker, or return None if there is none. Raises StoreDamaged for a newer format."""
         try:
             stored = json.loads((self.path / "state").read_bytes())
             marker = Marker(str(stored["boot"]), bool(stored["is_clean"]), int(stored["format"]))
@@ -120,7 +120,7 @@ class Folder:
         return marker
 
     def mark(self, *, is_clean: bool) -> None:
-        """Say durably whether the live store is synced and closed."""
+        """Durably record whether the live store is synced and closed."""
         replace_file(self.path / "state", json.dumps(asdict(Marker(boot_id(), is_clean))).encode())
 
     def unlock(self) -> None:
@@ -140,7 +140,7 @@ class Folder:
 
 
 def boot_id() -> str:
-    """What identifies this boot of the machine; empty if the kernel does not say."""
+    """Return the machine's boot ID, or an empty string if the kernel does not provide one."""
     try:
         return _BOOT_ID.read_text(encoding="ascii").strip()
     except OSError:

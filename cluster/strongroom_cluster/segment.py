@@ -1,7 +1,7 @@
-"""Segments of the journal: the names, heads and ends of their files.
+"""Journal segments: their file names, headers and truncation.
 
-Segment file: `<first index, 20 digits>.log`, preallocated and zero beyond its records. It begins with
-magic (8) | format (4) | first index (8) | CRC (4), written and synced before the file gets its name.
+A segment is named `<first index, 20 digits>.log`, is preallocated, and is zero-filled after its records. Its header,
+magic (8) | format (4) | first index (8) | CRC (4), is written and synced before the file gets that name.
 """
 
 import os
@@ -20,7 +20,7 @@ _HEAD: Final = Struct(">8sIQ")
 _CRC: Final = Struct(">I")
 HEAD_BYTES: Final = _HEAD.size + _CRC.size
 
-# What an operator can do about damage.
+# The advice to operators in errors about corruption.
 ADVICE: Final = (
     "acknowledged writes may be lost, so the node does not start; restore the file, or the whole storage folder from a"
     " snapshot, or let the node rejoin its cluster with an empty folder"
@@ -33,23 +33,23 @@ class Segment:
 
     path: Path
     first: int
-    end: int  # offset behind the last record
+    end: int  # offset after the last record
     size: int
 
 
 def segment_head(first: int) -> bytes:
-    """The head of the segment whose first record has that index."""
+    """Build the header of the segment that starts at index `first`."""
     head = _HEAD.pack(MAGIC, FORMAT, first)
     return head + _CRC.pack(crc32(head))
 
 
 def segment_path(folder: Path, first: int) -> Path:
-    """The file whose first record has that index."""
+    """Return the path of the segment that starts at index `first`."""
     return folder / f"{first:020d}.log"
 
 
 def segment_first(path: Path, buffer: bytes) -> int:
-    """The first index a segment promises. Raises JournalDamaged unless its head and its name agree."""
+    """Return a segment's first index. Raises JournalDamaged unless its header is valid and matches its name."""
     if len(buffer) >= HEAD_BYTES and crc32(buffer[: _HEAD.size]) == _CRC.unpack_from(buffer, _HEAD.size)[0]:
         magic, version, first = _HEAD.unpack_from(buffer)
         if magic == MAGIC and version == FORMAT and path.stem == f"{first:020d}":
@@ -58,14 +58,14 @@ def segment_first(path: Path, buffer: bytes) -> int:
 
 
 def name_index(path: Path) -> int:
-    """The index in a segment's name. Raises JournalDamaged for a name that is none."""
+    """Parse the index in a segment's file name. Raises JournalDamaged for an invalid name."""
     if not (path.stem.isascii() and path.stem.isdecimal()):
         raise JournalDamaged(f"{path} is not a segment of the journal; move it away")
     return int(path.stem)
 
 
 def cut_tail(path: Path, at: int, size: int) -> int:
-    """Make everything from an offset zero again, durably; the size of the file, which is smaller on a full disk."""
+    """Durably zero a segment from offset `at` on. Return the file's size, which shrinks if the disk is full."""
     file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     try:
         os.ftruncate(file, at)

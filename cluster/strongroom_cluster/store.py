@@ -1,4 +1,4 @@
-"""A whole store, bundled: backend, journal, log, group commit and barrier, opened and closed together."""
+"""A single-node store: the backend, journal, log, group commit and barrier, opened and closed together."""
 
 import asyncio
 import time
@@ -33,7 +33,7 @@ def _ignore(_error: BaseException) -> None:
 
 
 class Files:
-    """What a durable store has open besides its log. One whose log is elsewhere has no journal and no checkpoints."""
+    """The open files of a durable store. A store with an external log has no journal and no checkpoints."""
 
     def __init__(
         self,
@@ -49,11 +49,11 @@ class Files:
         self._timer: asyncio.TimerHandle | None = None
 
     def watch_memory(self) -> None:
-        """Keep the mapped part of the store small from now on."""
+        """Start limiting the resident size of the store's memory map."""
         self._timer = asyncio.get_running_loop().call_later(self.backend.trim(), self.watch_memory)
 
     async def close(self, *, is_clean: bool) -> None:
-        """Release everything; sync the store and say that it is whole, if it is."""
+        """Release all files. With `is_clean`, also sync the store and mark it as cleanly closed."""
         if self._timer is not None:
             self._timer.cancel()
         if self.checkpointer is not None:
@@ -73,7 +73,7 @@ class Files:
 
 
 class Store:
-    """What a node needs of the layers below. `open_store` makes one; `start` before use, `close` after."""
+    """The storage of a single node. Create it with `open_store`, call `start` before use and `close` after."""
 
     def __init__(self, backend: Backend, log: LocalLog, clock: Callable[[], float], files: Files | None = None) -> None:
         self.backend = backend
@@ -85,16 +85,16 @@ class Store:
 
     @property
     def applied_index(self) -> int:
-        """Index of the last change applied."""
+        """Return the index of the last applied change."""
         return self.log.applied_index
 
     @property
     def shared(self) -> LMDBBackend | None:
-        """The file that other processes may map; None for a store in memory."""
+        """Return the backend that other processes may map, or None for an in-memory store."""
         return None if self._files is None else self._files.backend
 
     async def start(self) -> None:
-        """Replay the journal and take writes. Raises StoreDamaged if the journal cannot be read or applied."""
+        """Replay the journal and accept writes. Raises StoreDamaged if the journal is corrupt."""
         try:
             await self.log.start()
             if self._files is not None:
@@ -103,7 +103,7 @@ class Store:
             raise StoreDamaged(str(error)) from error
 
     async def close(self) -> None:
-        """Finish what is queued, forget all keys, release the files. Idempotent."""
+        """Finish queued writes, wipe all keys and release the files. Idempotent."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -124,10 +124,10 @@ def open_store(
     clock: Callable[[], float] = time.time,
     checkpoint_bytes_min: int = JOURNAL_BYTES_MIN,
 ) -> Store:
-    """Open the store in a folder, made if it is absent; with None a store in memory that is gone after `close`.
+    """Open or create the store in a directory. With None, create an in-memory store that `close` discards.
 
-    `on_failure` is called once, on the event loop, if the log fails: nothing can be written any more and the node
-    should stop. Raises StoreLocked, or StoreDamaged with the file and what to do.
+    `on_failure` is called once, on the event loop, if the log fails; no further writes are possible and the node should
+    stop. Raises StoreLocked, or StoreDamaged with the file name and the remedy.
     """
     if path is None:
         memory = InmemBackend()
@@ -149,12 +149,12 @@ def open_store(
 
 
 def _open_files(folder: Folder) -> tuple[LMDBBackend, FileJournal]:
-    """The live store and a journal that fits it. Raises StoreDamaged or JournalDamaged."""
+    """Open the live store and the journal, and check that they match. Raises StoreDamaged or JournalDamaged."""
     source, was_clean = folder.prepare()
     if source in {Source.CHECKPOINT, Source.JOURNAL}:
         _log.warning("live store not trusted after a restart of the machine", rebuilt_from=source.value)
     if source is Source.FRESH:
-        # The journal comes first: a store beside no journal is then known to be damaged, not new.
+        # Create the journal first, so that a store without a journal is known to be corrupt, not new.
         FileJournal(folder.journal, create=True).close()
     with ExitStack() as undo:
         backend = LMDBBackend(folder.live)

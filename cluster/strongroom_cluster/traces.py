@@ -1,11 +1,11 @@
-"""What requests that another node carries out have written, as the log shows it. Pure.
+"""Determine from the log what a forwarded request has written. Pure.
 
-The active node signs each transaction of a request that a standby has sent: its last operation deletes a key that never
-exists, and names the request. It changes no store, whatever the version of a node, and nothing of it is kept. The
-standby sees it when it applies the entry.
+The active node tags ("signs") each transaction of a forwarded request with a final operation: the deletion of a key
+that never exists and that contains the request ID. This changes no store, on any version, and persists nothing. The
+standby sees the tag when it applies the entry.
 
-A lead begins with an entry of its own, and no entry of an earlier lead follows that one. So once a later lead has begun
-here than the one in which a request was carried out, the log holds all that the request will ever write.
+Each leadership starts with an entry of its own, and no entry of an earlier leader follows that entry. So once this node
+has applied the start of a later leadership, it has seen everything that the request will ever write.
 """
 
 from collections.abc import Sequence
@@ -14,14 +14,14 @@ from typing import Final, NamedTuple
 from strongroom_storage.log import Operation
 
 SIGNED: Final = b"request/\x00"
-"""What the keys begin with that name a request. No key of the store has a zero behind its first byte."""
+"""The prefix of the keys that tag a request. No real key contains NUL after its first byte."""
 
 SIGNING: Final = 2
-"""The format of the first version whose active nodes sign. Before all members read it, no trace proves nothing."""
+"""The first format whose active nodes tag requests. Until all members support it, a missing tag proves nothing."""
 
 
 def signature(request: str, count: int) -> Operation:
-    """The operation that goes behind the `count` others of a transaction, to say that they are those of a request."""
+    """Return the operation that tags the preceding `count` operations as belonging to a request."""
     return SIGNED + f"{request}/{count}".encode(), None
 
 
@@ -38,33 +38,33 @@ class _Trace(NamedTuple):
 
 
 class Traces:
-    """Of the requests that this node has sent to the active one, and waits for."""
+    """The traces of the requests that this node has forwarded and is waiting for."""
 
     def __init__(self) -> None:
         self._sent: dict[bytes, _Trace] = {}
         self._lead = 0
 
     def follow(self, request: str, lead: int) -> None:
-        """Look out for a request. No lead that began in a later term than `lead` carries it out."""
+        """Start tracing a request. A leadership that started after term `lead` never executes it."""
         self._sent[request.encode()] = _Trace(lead, [])
 
     def forget(self, request: str) -> None:
-        """Its answer is there, or nobody waits for it any more."""
+        """Stop tracing a request that has completed or was abandoned."""
         self._sent.pop(request.encode(), None)
 
     def found(self, request: str) -> list[Written] | None:
-        """All that a request has written, empty for nothing; None while more may come, or if this node cannot know."""
+        """Return all transactions that a request has written, or None if that is unknown or not yet final."""
         trace = self._sent.get(request.encode())
         return trace.written if trace is not None and trace.lead < self._lead else None
 
     # Called by the state machine
 
     def begin(self, term: int) -> None:
-        """The first entry of a lead is applied."""
+        """Record that the first entry of a new leadership was applied."""
         self._lead = term
 
     def note(self, index: int, keys: Sequence[bytes | None]) -> None:
-        """A command is applied that writes these keys."""
+        """Record the tagged transactions among the keys of an applied command."""
         if not self._sent:
             return
         for at, key in enumerate(keys):
@@ -76,5 +76,5 @@ class Traces:
                     trace.written.append(Written(index, tuple(one.decode() for one in own if one is not None)))
 
     def lose(self) -> None:
-        """Another state took the place of this one: what the entries up to it held, this node has not seen."""
+        """Discard all traces after the state was replaced, because this node has not seen the skipped entries."""
         self._sent.clear()

@@ -1,4 +1,4 @@
-"""A whole state on its way from one storage to another: as it is stored, encrypted, so that the same keys open it."""
+"""Migrate the entire state between storages. It stays encrypted, so the same keys unseal the destination."""
 
 import shutil
 from collections.abc import Iterator, Sequence
@@ -26,24 +26,24 @@ _DRAFT: Final = "arriving"
 
 
 class TransferRefused(StorageError):
-    """A state cannot be taken from where it is, or put where it is to go. Nothing has changed."""
+    """The state cannot be read from the source or written to the destination. Nothing was changed."""
 
 
 class State(NamedTuple):
-    """Everything that is stored, as of the entry at `at`, which is of `term`."""
+    """The entire stored state as of the entry with index `at` and term `term`."""
 
     moment: Moment
     at: int
     term: int
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
-        """What belongs to the state, wherever it is stored, in the order of the keys."""
+        """Iterate in key order over the records that are independent of the storage type."""
         return (item for item in self.moment.items() if belongs(item[0]))
 
 
 @contextmanager
 def held(backend: LMDBBackend) -> Iterator[State]:
-    """The present state of a store, for the length of the block."""
+    """Yield a point-in-time view of a store, valid until the block exits."""
     at, term = _APPLIED.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED.size))
     moment = backend.moment()
     try:
@@ -53,14 +53,14 @@ def held(backend: LMDBBackend) -> Iterator[State]:
 
 
 def fill_folder(path: Path, state: State, own: Sequence[Change] = ()) -> None:
-    """Make the files of a storage with a journal of its own, in an empty folder; `own` are records of that storage.
+    """Create a journal-based storage in an empty directory. `own` holds records specific to that storage.
 
-    The journal begins after the state, so there is a checkpoint too. Raises TransferRefused or StoreLocked.
+    The journal starts after the state, so a checkpoint is created too. Raises TransferRefused or StoreLocked.
     """
     folder = Folder(path)
     try:
         draft = path / _DRAFT
-        shutil.rmtree(draft, ignore_errors=True)  # of one that was broken off
+        shutil.rmtree(draft, ignore_errors=True)  # left by an interrupted migration
         if others := sorted(entry.name for entry in path.iterdir() if entry.name not in _EMPTY):
             raise TransferRefused(f"{path} is not empty: it has {', '.join(others[:5])}; name an empty folder")
         live, checkpoint = draft / "store", draft / f"{PREFIX}{state.at:020d}"
@@ -73,7 +73,7 @@ def fill_folder(path: Path, state: State, own: Sequence[Change] = ()) -> None:
         journal.close()
         for made in (live, checkpoint, draft):
             sync_folder(made)
-        # The live store comes last: a folder with half of this refuses to open, and says so.
+        # Move the live store last, so that an incomplete directory fails to open with a clear error.
         for made in (draft / "journal", checkpoint, live):
             made.rename(path / made.name)
         draft.rmdir()

@@ -1,1 +1,1 @@
-"""Snapshots as operators keep them: a gzip'd tar of the whole state, its sums, and a proof of who made it."""
+"""Snapshot archives for operators: a gzipped tar of the entire state, its checksums, and a MAC over them."""

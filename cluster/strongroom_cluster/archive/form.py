@@ -1,8 +1,8 @@
-"""What an archive consists of, and how it is proved who made it. Pure.
+"""The format of a snapshot archive and its authentication. Pure.
 
-`meta.json` says what it is; `state.bin` is the state as `raft.snapshot` streams it, without what belongs to one
-cluster's log; `SHA256SUMS` are the sums of both; `SHA256SUMS.sealed` is a MAC of the sums under a key that is derived
-from the root key: version (1) | salt (16) | HMAC-SHA-256 (32).
+`meta.json` describes the snapshot. `state.bin` is the state as `raft.snapshot` streams it, without the records specific
+to one cluster's log. `SHA256SUMS` holds the checksums of both. `SHA256SUMS.sealed` is a MAC of the checksums under a
+key derived from the root key: version (1) | salt (16) | HMAC-SHA-256 (32).
 """
 
 import hmac
@@ -38,7 +38,7 @@ _SUM_LINE: Final = re.compile(r"([0-9a-f]{64})  (\S+)")
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """The origin of an archive, as whoever makes it says. Nothing of it is secret."""
+    """The origin of an archive, as stated by its creator. None of it is secret."""
 
     product: str
     created: str  # RFC 3339
@@ -51,7 +51,7 @@ class Facts:
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """How many records there are, and how many bytes of keys and records."""
+    """A number of records, and the total size of their keys and values in bytes."""
 
     records: int = 0
     size: int = 0
@@ -59,7 +59,7 @@ class Count:
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """An archive that was read whole and whose sums are right; whose it is only `is_sealed_by` says."""
+    """A fully read archive with valid checksums. It is not authenticated until `is_sealed_by` accepts it."""
 
     meta: Mapping[str, Any] = field(repr=False)
     sums: bytes
@@ -67,25 +67,25 @@ class Contents:
 
     @property
     def format(self) -> int:
-        """Who reads this format can read all records."""
+        """Return the format version that a node needs in order to read all records."""
         return int(self.meta["version"])
 
     @property
     def index(self) -> int:
-        """Index of the last entry in the state."""
+        """Return the index of the last entry in the state."""
         return int(self.meta["index"])
 
     @property
     def term(self) -> int:
-        """Term of that entry."""
+        """Return the term of the last entry in the state."""
         return int(self.meta["term"])
 
 
 def belongs(key: bytes) -> bool:
-    """Whether a record of the store goes into an archive.
+    """Return whether a record of the store is included in an archive.
 
-    The place in the log and the members are those of one cluster. The counters of changes go along: whoever puts the
-    archive back must make larger ones.
+    The log position and the membership are specific to one cluster, and are excluded. Generation counters are included,
+    because a restore must set them to higher values.
     """
     return not key.startswith(RESERVED) or key.startswith(GENERATION_PREFIX)
 
@@ -93,7 +93,7 @@ def belongs(key: bytes) -> bool:
 def encode_meta(
     facts: Facts, members: Members, position: tuple[int, int], size: int, counts: Mapping[str, Count]
 ) -> bytes:
-    """`meta.json`; `position` is (index, term), `size` that of the state."""
+    """Encode `meta.json`. `position` is (index, term), and `size` is the size of the state."""
     index, term = position
     voters = members.voters
     servers = [
@@ -120,7 +120,7 @@ def encode_meta(
 
 
 def decode_meta(data: bytes) -> Mapping[str, Any]:
-    """The fields that `encode_meta` wrote. Raises ArchiveInvalid."""
+    """Decode and validate `meta.json`. Raises ArchiveInvalid."""
     try:
         meta = json.loads(data)
     except (ValueError, RecursionError) as error:
@@ -142,12 +142,12 @@ def _is_count(value: object) -> bool:
 
 
 def encode_sums(digests: Mapping[str, str]) -> bytes:
-    """`SHA256SUMS`, as sha256sum writes and checks it."""
+    """Encode `SHA256SUMS` in the format of sha256sum."""
     return "".join(f"{digest}  {name}\n" for name, digest in digests.items()).encode()
 
 
 def require_sums(sums: bytes, digests: Mapping[str, str]) -> None:
-    """Raise ArchiveInvalid unless the sums are those of the files."""
+    """Raise ArchiveInvalid unless the checksums match the files' digests."""
     lines = sums.decode("ascii", "replace").splitlines()
     found = [(match[2], match[1]) for line in lines if (match := _SUM_LINE.fullmatch(line)) is not None]
     if len(found) != len(lines) or sorted(found) != sorted(digests.items()):
@@ -155,23 +155,23 @@ def require_sums(sums: bytes, digests: Mapping[str, str]) -> None:
 
 
 class SumsSeal:
-    """Makes one `SHA256SUMS.sealed`, the proof that who made the sums had the root key; keeps a derived key only."""
+    """Creates one `SHA256SUMS.sealed`, which proves possession of the root key. Holds only a derived key."""
 
     def __init__(self, root_key: bytes) -> None:
         self._salt = random_bytes(_SALT_BYTES)
         self._key = _derive(root_key, self._salt)
 
     def seal(self, sums: bytes) -> bytes:
-        """The file."""
+        """Return the content of `SHA256SUMS.sealed`."""
         return _SEAL_VERSION + self._salt + hmac.digest(self._key, sums, "sha256")
 
     def __repr__(self) -> str:
-        """Say nothing of the key."""
+        """Return a placeholder that hides the key."""
         return "<SumsSeal>"
 
 
 def is_sealed_by(root_key: bytes, sums: bytes, sealed: bytes) -> bool:
-    """Whether who made the sums had this root key."""
+    """Return whether the checksums were authenticated with this root key."""
     salt = sealed[1 : 1 + _SALT_BYTES]
     if sealed[:1] != _SEAL_VERSION or len(sealed) != 1 + _SALT_BYTES + _MAC_BYTES:
         return False
@@ -179,5 +179,5 @@ def is_sealed_by(root_key: bytes, sums: bytes, sealed: bytes) -> bool:
 
 
 def _derive(root_key: bytes, salt: bytes) -> bytes:
-    """Source: RFC 5869."""
+    """Derive the MAC key with HKDF (RFC 5869)."""
     return HKDF(hashes.SHA256(), _MAC_BYTES, salt, _PURPOSE).derive(root_key)

@@ -1,4 +1,4 @@
-"""Reading an archive that anybody may have sent: bounded, linear, nothing trusted before all of it was seen."""
+"""Read an untrusted archive in bounded memory and linear time. Nothing is trusted until all of it is verified."""
 
 import hashlib
 import zlib
@@ -10,7 +10,7 @@ from strongroom_cluster.archive.form import Contents
 from strongroom_cluster.archive.tar import ArchiveInvalid, TarReader
 
 _GZIP: Final = 31
-# What comes out of the compressed stream at a time: it may be a thousand times what goes in.
+# The output limit of one decompression step, since input can expand a thousandfold.
 _INFLATED_BYTES: Final = 256 << 10
 
 # Called with the state's bytes in order.
@@ -18,7 +18,7 @@ TakeState = Callable[[bytes], None]
 
 
 class ArchiveReader:
-    """Takes an archive in pieces. The state is handed on as it comes: it must not be used before `finish` returned."""
+    """A streaming archive reader. It passes the state on as it arrives; do not use that before `finish` returns."""
 
     def __init__(self, take_state: TakeState, state_bytes_max: int) -> None:
         self._take_state = take_state
@@ -36,10 +36,10 @@ class ArchiveReader:
         self._state_bytes = 0
 
     def take(self, data: bytes) -> None:
-        """The next bytes. Raises ArchiveInvalid, or what the taker of the state raises."""
+        """Process the next chunk. Raises ArchiveInvalid, or whatever `take_state` raises."""
         if self._inflate.eof and data:
             raise ArchiveInvalid("something follows the end of the snapshot")
-        is_filled = True  # what was read may give more than was asked for
+        is_filled = True  # the decompressor may hold more output than one step returns
         while data or is_filled:
             try:
                 plain = self._inflate.decompress(data, _INFLATED_BYTES)
@@ -64,7 +64,7 @@ class ArchiveReader:
                 self._files[name] += piece
 
     def finish(self) -> Contents:
-        """What was read, if it is whole and as its sums say. Raises ArchiveInvalid."""
+        """Verify completeness and checksums, and return the contents. Raises ArchiveInvalid."""
         if not (self._inflate.eof and self._tar.is_whole):
             raise ArchiveInvalid("the snapshot is cut short")
         sums = bytes(self._files[form.SUMS])

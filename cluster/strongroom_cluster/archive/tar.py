@@ -1,7 +1,6 @@
-"""The little of tar that an archive is made of: a few regular files with known names. Pure.
+"""The subset of tar that an archive uses: a few regular files with known names. Pure.
 
-A reader for all of tar would take links, devices, paths that lead elsewhere and headers of any length; this one knows
-none of them.
+A general tar reader would accept links, devices, path traversal and unbounded headers. This one rejects them all.
 """
 
 import re
@@ -14,7 +13,7 @@ from strongroom_cluster.errors import ClusterError
 BLOCK_BYTES: Final = 512
 END: Final = bytes(2 * BLOCK_BYTES)
 
-# Writers of tapes fill up to 10 KiB; more zeros than this say nothing and take time.
+# Tar writers pad to 10 KiB. Reading zeros far beyond that only wastes time.
 _TAIL_BYTES_MAX: Final = 1 << 20
 
 _REGULAR: Final = (b"0", b"\x00")
@@ -31,23 +30,23 @@ _DAMAGED: Final = "this is no snapshot, or it is damaged: the tar in it is wrong
 
 
 class ArchiveInvalid(ClusterError):
-    """Bytes are not an archive that this program makes, or not all of one. The message is for the operator."""
+    """The input is not a valid, complete archive. The message is meant for the operator."""
 
 
 def header(name: str, size: int, made: int) -> bytes:
-    """The header of a file that only its owner may read; `made` in Unix seconds."""
+    """Build the header of a file with mode 0600. `made` is its modification time in Unix seconds."""
     info = tarfile.TarInfo(name)
     info.size, info.mtime, info.mode = size, made, 0o600
-    return info.tobuf(tarfile.GNU_FORMAT)  # of the formats, the one that fits beyond 8 GiB in one block
+    return info.tobuf(tarfile.GNU_FORMAT)  # the format that fits sizes above 8 GiB in one block
 
 
 def padding(size: int) -> bytes:
-    """What follows the content of a file."""
+    """Return the padding that follows a file's content."""
     return bytes(-size % BLOCK_BYTES)
 
 
 class TarReader:
-    """Takes a tar in pieces of any size. `limits` says which files must be there, each once, and how large at most."""
+    """A streaming tar reader. `limits` maps each required file to its maximum size; each must occur exactly once."""
 
     def __init__(self, limits: Mapping[str, int]) -> None:
         self.has_ended = False
@@ -59,7 +58,7 @@ class TarReader:
         self._tail = 0
 
     def take(self, data: bytes) -> Iterator[tuple[str, bytes]]:
-        """The next bytes of the files, with their name, in order. Raises ArchiveInvalid."""
+        """Process a chunk and yield (file name, content chunk) pairs in order. Raises ArchiveInvalid."""
         buffer = self._buffer
         buffer += data
         while buffer:
@@ -85,7 +84,7 @@ class TarReader:
 
     @property
     def is_whole(self) -> bool:
-        """Whether the end was reached, and every file before it."""
+        """Return whether all required files and the end marker have been read."""
         return self.has_ended and not self._limits
 
     def _begin(self, block: bytes) -> None:
@@ -108,7 +107,7 @@ class TarReader:
 
 
 def _read_header(block: bytes) -> tuple[str, int]:
-    """Name and size of a regular file. Raises ArchiveInvalid for anything else."""
+    """Return the name and size of a regular file. Raises ArchiveInvalid for any other entry."""
     counted = sum(block[: _SUM.start]) + sum(block[_SUM.stop :]) + 8 * ord(" ")
     if _octal(block[_SUM]) != counted:
         raise ArchiveInvalid(_DAMAGED)

@@ -1,4 +1,4 @@
-"""From an archive to a staged state: everything is checked, and what belongs to today's cluster stays today's."""
+"""Validate an archive and stage its state for a restore, preserving the records of the current cluster."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -34,22 +34,22 @@ from strongroom_storage.entry import (
 from strongroom_storage.errors import FrameInvalid, StoreDamaged
 
 _CHUNK_BYTES: Final = 256 << 10
-# A value of the largest size in its frame; some records of the store are made of several.
+# Room for an encrypted value of the maximum size; some records combine several values.
 _RECORD_BYTES_MAX: Final = 2 * VALUE_BYTES_MAX
 
 
 class ForeignKeys(ArchiveInvalid):
-    """The archive was made under other keys than those of today."""
+    """The archive was created under keys other than the cluster's current ones."""
 
 
 @dataclass(frozen=True, slots=True)
 class Present:
-    """What of today's cluster a restore needs.
+    """What a restore needs to know about the current cluster.
 
-    `index` is one at which nothing was changed. No record may claim to have changed later: what really changes later
-    gets such an index too, and caches and clients know records by it. Records below `own` are this cluster's, whatever
-    the archive says; `carried` are plaintext values by path that replace what the archive has, where its keys are
-    today's. `format` is the newest that all members read.
+    `index` is a log index at which nothing changed. Restored records are clamped to it, because later writes get the
+    higher indexes, and caches and clients identify record versions by index. Records under the `own` prefixes belong to
+    this cluster and are not taken from the archive. `carried` maps paths to plaintext values that override the
+    archive's, if the archive uses the current keys. `format` is the latest format that all members can read.
     """
 
     root_key: bytes = field(repr=False)
@@ -61,7 +61,7 @@ class Present:
 
 @dataclass(frozen=True, slots=True)
 class Unpacked:
-    """A state that is ready to be restored. `has_same_keys`: nodes that are unsealed stay so."""
+    """A state that is ready to be restored. With `has_same_keys`, unsealed nodes stay unsealed."""
 
     contents: Contents
     has_same_keys: bool
@@ -76,10 +76,10 @@ def unpack(
     is_forced: bool,
     is_stopping: Callable[[], bool] = bool,
 ) -> Unpacked:
-    """Stage what is in an archive; runs on a thread, and leaves the draft finished.
+    """Stage the contents of an archive and finish the draft. Runs on a worker thread.
 
-    `judge` looks at the records that are readable without keys and may raise ArchiveInvalid. `is_forced` takes archives
-    of other keys. Raises ArchiveInvalid, ForeignKeys, or StageRefused if the disk is too small or the node stops.
+    `judge` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts archives created under
+    other keys. Raises ArchiveInvalid, ForeignKeys, or StageRefused if disk space is short or the node is stopping.
     """
     require_space(draft.folder, file.stat().st_size)
     parser = Parser()
@@ -110,13 +110,13 @@ def unpack(
     return Unpacked(contents, keyring is not None)
 
 
-# What a restored store may say of its counters of changes: each is made larger once more, by every restore.
+# The generation counters allowed in an archive, and their maximum, which leaves room for every restore to raise them.
 _COUNTERS: Final = frozenset(GENERATION_PREFIX + name for name in GENERATION_CLASSES.values())
 _COUNT_MAX: Final = 1 << 62
 
 
 def _take(parser: Parser, draft: StageDraft, present: Present, data: bytes) -> None:
-    """Stage the records that are complete."""
+    """Validate and stage the records that `data` completes."""
     kept = []
     for key, record in parser.take(data):
         if key.startswith(RESERVED):
@@ -139,7 +139,7 @@ def _take(parser: Parser, draft: StageDraft, present: Present, data: bytes) -> N
 
 
 def _keyring(get: Get, root_key: bytes) -> Keyring | None:
-    """The archive's keyring, None if the root key does not open it. Raises ArchiveInvalid if there is none."""
+    """Return the archive's keyring, or None if the root key does not decrypt it. Raises ArchiveInvalid."""
     record = get(KEYRING_KEY)
     if record is None or record[FLAGS_AT] != FLAGS_ROOT:
         raise ArchiveInvalid("the snapshot holds no keyring: nobody could ever open it")
@@ -152,7 +152,7 @@ def _keyring(get: Get, root_key: bytes) -> Keyring | None:
 
 
 def _carry(draft: StageDraft, keyring: Keyring, present: Present) -> None:
-    """Put today's records in, under the archive's newest key."""
+    """Add the carried records to the draft, encrypted with the archive's active key."""
     active = keyring.active
     cipher = AEAD(active.key.reveal(), active.encryptions)
     start = INDEX.pack(present.index) + bytes([FLAGS_BARRIER])

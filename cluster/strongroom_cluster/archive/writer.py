@@ -1,4 +1,4 @@
-"""Making an archive: two passes over one moment of the store, in constant memory. Runs on any thread."""
+"""Write an archive in two passes over a point-in-time view of the store, in constant memory, on any thread."""
 
 import hashlib
 import zlib
@@ -12,27 +12,27 @@ from strongroom_cluster.raft.membership import Members
 from strongroom_cluster.raft.snapshot import Meter, Moment, stream
 from strongroom_storage.entry import RESERVED
 
-# Records are ciphertext, which does not shrink; keys do. Measured: at 1,000 bytes a record 7 % are saved, at 40 MB/s;
-# at 100 bytes half, at 100 MB/s. So the larger ones are stored as they are.
+# Keys compress, but ciphertext does not. Measured: with 1,000-byte records compression saves 7 % at 40 MB/s, and with
+# 100-byte records 50 % at 100 MB/s. States with larger records are therefore stored uncompressed.
 _MEAN_BYTES_COMPRESSED: Final = 400
 _RAW: Final = -15
 _HEAD: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"  # RFC 1952: deflate, no name, no time, any system
 _TAIL: Final = Struct("<II")
 _PIECE_BYTES: Final = 64 << 10
 
-# Between two signs of life while the state is measured: half a second of a slow disk, far below any client's patience.
+# Bytes measured between keepalives: half a second on a slow disk, far below any client's timeout.
 _MEASURED_BYTES: Final = 32 << 20
-# A stored block of nothing: what a compressed stream may hold anywhere between two bytes (RFC 1951, section 3.2.4).
+# An empty stored block, which a deflate stream may contain at any byte boundary (RFC 1951, section 3.2.4).
 _NOTHING: Final = b"\x00\x00\x00\xff\xff"
 
 _PREFIXES_MAX: Final = 64
-_FIRST: Final = b"\x01"  # no key from here on is a reserved one
+_FIRST: Final = b"\x01"  # keys from here on are not reserved
 
 
 class Archive:
-    """One archive in the making. `pieces` are its bytes; there is always one soon, so that clients do not give up.
+    """An archive being written. `pieces` yields chunks at short intervals, so that clients do not time out.
 
-    Tar says the size of a file before its content. So the moment is read twice: first to measure, then to send.
+    Tar stores a file's size before its content, so the state is read twice: first to measure it, then to send it.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class Archive:
         self.state_bytes = 0
 
     def pieces(self) -> Iterator[bytes]:
-        """Gzip'd tar. Raises StoreDamaged if the moment ends before."""
+        """Yield the gzipped tar in chunks. Raises StoreDamaged if the view of the store is closed early."""
         yield _HEAD
         for _ in self._measure():
             yield _NOTHING
@@ -74,7 +74,7 @@ class Archive:
         return zlib.Z_BEST_SPEED if self.state_bytes < records * _MEAN_BYTES_COMPRESSED else zlib.Z_NO_COMPRESSION
 
     def _measure(self) -> Iterator[None]:
-        """Count everything; yields now and then."""
+        """Count all records and their sizes, yielding periodically."""
         meter = self._meter
         add = meter.add
         reported = records = size = 0
@@ -92,7 +92,7 @@ class Archive:
         self._count(prefix, records, size)
 
     def _count(self, prefix: bytes, records: int, size: int) -> None:
-        """So many records began with a prefix; keys come in order, so it is all of them, or a longer one's."""
+        """Add a run of records to the totals of their prefix."""
         if prefix == RESERVED:
             return
         counts, name = self._counts, prefix.decode("utf-8", "replace")
@@ -105,7 +105,7 @@ class Archive:
         return (item for item in self._moment.items() if item[0] >= _FIRST or form.belongs(item[0]))
 
     def _parts(self) -> Iterator[bytes]:
-        """The tar, uncompressed."""
+        """Yield the uncompressed tar in chunks."""
         facts = self._facts
         meta = form.encode_meta(facts, self._members, self._position, self.state_bytes, self._counts)
         yield from self._file(form.META, meta)

@@ -1,1 +1,1 @@
-"""Requests that the active node answers for another one."""
+"""Request forwarding from standby nodes to the active node."""

@@ -1,6 +1,6 @@
-"""What nodes say when one forwards requests to another: msgpack arrays `[code, field, ...]`, all fields checked. Pure.
+"""The frames of the forwarding protocol: msgpack arrays `[code, field, ...]`, with every field validated. Pure.
 
-On the wire a frame is its length (4, big-endian) and its body. Numbers of requests grow by one on each connection.
+On the wire, a frame is its length (4 bytes, big-endian) and its body. Request numbers increase by one per connection.
 """
 
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ import msgspec
 from strongroom_cluster import formats
 from strongroom_cluster.errors import ClusterError
 
-# The largest request body that a listener takes by default (32 MiB), and its envelope.
+# The default maximum request body of a listener (32 MiB), plus its envelope.
 PAYLOAD_BYTES_MAX: Final = (32 << 20) + (256 << 10)
 FRAME_BYTES_MAX: Final = PAYLOAD_BYTES_MAX + (64 << 10)
 HEADER_PAIRS_MAX: Final = 32
@@ -21,23 +21,23 @@ VERSION: Final = 1
 
 
 class FrameInvalid(ClusterError):
-    """Bytes are not a frame, or a request does not fit one. Names the fault, never the content."""
+    """A frame is malformed, or a request does not fit in one. The message never includes the content."""
 
 
 class FrameNewer(FrameInvalid):
-    """A frame is of a kind that came later than this program, or than that of the other side."""
+    """A frame's type is unknown to this node's version, or to the peer's."""
 
 
 Number = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
-# Characters, of which each may take four bytes. A text is decoded before it is measured: a member of the cluster, who
-# knows every secret anyway, can make this node use some times a frame's size for a moment.
+# The limit counts characters, of up to four bytes each. A string is decoded before its length is checked, so a cluster
+# member, which is fully trusted anyway, can make this node briefly allocate several times the frame size.
 Text = Annotated[str, msgspec.Meta(max_length=TEXT_BYTES_MAX)]
 Header = Annotated[Mapping[Text, Text], msgspec.Meta(max_length=HEADER_PAIRS_MAX)]
 Payload = Annotated[bytes, msgspec.Meta(max_length=PAYLOAD_BYTES_MAX)]
 
 
 class Ask(formats.Shape, frozen=True, tag=1):
-    """A request. The other side waits for the answer `patience_ms` milliseconds at most."""
+    """A request. The sender waits at most `patience_ms` milliseconds for the response."""
 
     number: Number
     patience_ms: Number
@@ -46,7 +46,7 @@ class Ask(formats.Shape, frozen=True, tag=1):
 
 
 class Reply(formats.Shape, frozen=True, tag=2):
-    """The answer."""
+    """The response to a request."""
 
     number: Number
     header: Header
@@ -54,33 +54,33 @@ class Reply(formats.Shape, frozen=True, tag=2):
 
 
 class Refuse(formats.Shape, frozen=True, tag=3):
-    """The request was not begun: nothing happened, and nothing will."""
+    """A rejection: the request was not started and never will be."""
 
     number: Number
     reason: Text
 
 
 class Lose(formats.Shape, frozen=True, tag=4):
-    """The request was begun, and nobody can say how it ended."""
+    """A notice that the request was started, but its outcome is unknown."""
 
     number: Number
     reason: Text
 
 
 class Cancel(formats.Shape, frozen=True, tag=5):
-    """Nobody waits for the answer any more."""
+    """A notice that the sender no longer waits for the response."""
 
     number: Number
 
 
 class Leave(formats.Shape, frozen=True, tag=6):
-    """This side stops: requests above `last_taken` were not begun, and none will be."""
+    """A shutdown notice: requests numbered above `last_taken` were not started and never will be."""
 
     last_taken: Number
 
 
 class Welcome(formats.Shape, frozen=True, tag=0):
-    """The first frame of who answers: until it has come, nothing is asked, so that nothing is lost with a refusal."""
+    """The receiver's first frame. The sender waits for it, so that a rejected connection loses no request."""
 
     version: Number
 
@@ -89,7 +89,7 @@ Frame = Welcome | Ask | Reply | Refuse | Lose | Cancel | Leave
 
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Frame))
 
-# How many fields the frames of the first release have. Nothing is ever added here.
+# The field counts of the first release's frames. Never add to this table.
 _OLDEST: Final[Mapping[type[formats.Shape], int]] = {
     Welcome: 1,
     Ask: 4,
@@ -105,9 +105,9 @@ _decode = msgspec.msgpack.Decoder(Frame).decode
 
 
 def encode(frame: Frame, reads: int = formats.NEWEST) -> bytes:
-    """The frame as it goes over the wire to a node that reads format `reads`.
+    """Encode a frame, with its length prefix, for a node that reads format `reads`.
 
-    Raises FrameInvalid for what the other side would refuse.
+    Raises FrameInvalid for a frame that the peer would reject.
     """
     if isinstance(frame, Ask | Reply):
         require_fits(frame.header, frame.payload)
@@ -118,7 +118,7 @@ def encode(frame: Frame, reads: int = formats.NEWEST) -> bytes:
 
 
 def require_fits(header: Mapping[str, str], payload: bytes) -> None:
-    """Raise FrameInvalid unless a request or an answer is small enough to be sent."""
+    """Raise FrameInvalid unless a request or response is within the size limits."""
     if len(payload) > PAYLOAD_BYTES_MAX:
         raise FrameInvalid(f"more than {PAYLOAD_BYTES_MAX} bytes cannot be forwarded")
     if len(header) > HEADER_PAIRS_MAX:
@@ -128,12 +128,12 @@ def require_fits(header: Mapping[str, str], payload: bytes) -> None:
 
 
 def shorten(reason: str) -> str:
-    """A reason that fits a frame."""
+    """Truncate a reason to fit in a frame."""
     return reason.encode(errors="replace")[:TEXT_BYTES_MAX].decode(errors="ignore")
 
 
 def decode(body: bytes | memoryview) -> Frame:
-    """The frame in a body. Raises FrameInvalid."""
+    """Decode the body of a frame. Raises FrameInvalid."""
     if len(body) > FRAME_BYTES_MAX:
         raise FrameInvalid("a frame is too large")
     try:

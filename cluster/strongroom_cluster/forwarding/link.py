@@ -1,4 +1,4 @@
-"""One secured connection that carries frames. What both ends have in common."""
+"""The base class for both ends of a TLS connection that carries forwarding frames."""
 
 import asyncio
 import socket
@@ -16,62 +16,62 @@ from strongroom_cluster.forwarding.frames import (
 )
 from strongroom_cluster.raft.certificates import CertificateInvalid, is_trusted, peer_of
 
-# Chosen from in the handshake, so that several protocols and versions share the cluster's port.
+# Negotiated with ALPN, so that several protocols and versions can share the cluster port.
 PROTOCOLS: Final = protocols("strongroom-forward")
 
-# Who is at the other end of a socket pair that this node's own processes have inherited.
+# The peer name for a socket pair between this node's own processes.
 INSIDE: Final = "inside"
 
-# With more than this unsent, the other side does not read.
+# The write buffer's high-water mark. Above it, the peer is considered not to be reading.
 UNSENT_BYTES_MAX: Final = 4 << 20
 
 
 class Link(asyncio.Protocol):
-    """Frames over TLS. Frames of one pass of the event loop leave together."""
+    """Frames over TLS. Frames sent in one event loop iteration are written together."""
 
     def __init__(self) -> None:
         self.peer = ""
         self.where = ""
-        self.reads = NEWEST  # the newest format that the other side knows
+        self.reads = NEWEST  # the latest format that the peer supports
         self.is_writable = True
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
         self._unsent: list[bytes] = []
         self._is_ended = False
 
-    # For those who derive
+    # Hooks for subclasses
 
     def opened(self) -> None:
-        """The other side is known."""
+        """Handle a new connection whose peer is identified."""
 
     def received(self, frame: Frame) -> None:
-        """A frame has arrived. May raise FrameInvalid for one that makes no sense."""
+        """Handle a frame. May raise FrameInvalid for a protocol violation."""
 
     def refused(self, reason: str) -> None:
-        """The other side is not what it should be; the connection ends."""
+        """Handle the rejection of the peer, just before the connection is closed."""
 
     def closed(self) -> None:
-        """The connection has ended; `opened` may not have been called."""
+        """Handle a closed connection. `opened` may never have been called."""
 
     def unwritable(self) -> None:
-        """The other side does not read."""
+        """Handle a full write buffer."""
 
     def writable(self) -> None:
-        """The other side reads again."""
+        """Handle a drained write buffer."""
 
-    # What both sides do
+    # Operations of both ends
 
     @property
     def is_open(self) -> bool:
-        """Whether frames can be sent."""
+        """Return whether frames can be sent."""
         return self._transport is not None and not self._transport.is_closing() and not self._is_ended
 
     def is_trusted(self, trusted: bytes) -> bool:
-        """Whether the other side's certificate is of one of these authorities (PEM)."""
+        """Return whether the peer's certificate was issued by one of these CAs (PEM)."""
         return self._transport is None or is_trusted(self._transport.get_extra_info("ssl_object"), trusted)
 
     def send(self, data: bytes) -> None:
-        """Send an encoded frame; lost without a word if the connection has ended."""
+        """Send an encoded frame. The frame is silently dropped if the connection is closed."""
         if not self._unsent:
             asyncio.get_running_loop().call_soon(self._flush)
         self._unsent.append(data)
@@ -81,13 +81,13 @@ class Link(asyncio.Protocol):
         self.send(encode(frame, self.reads))
 
     def end(self) -> None:
-        """Close without waiting; nothing that has arrived is looked at any more."""
+        """Abort the connection and ignore any data already received."""
         self._is_ended = True
         if self._transport is not None:
             self._transport.abort()
 
     def finish(self) -> None:
-        """Close when what is to be sent is sent."""
+        """Close the connection after flushing pending frames."""
         self._flush()
         if self._transport is not None and not self._transport.is_closing():
             self._transport.close()
@@ -100,7 +100,7 @@ class Link(asyncio.Protocol):
     # asyncio
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Both sides have shown certificates of this cluster: see whose."""
+        """Identify the peer after the mutual TLS handshake, and configure the socket."""
         self._transport = cast("asyncio.Transport", transport)
         self.where = str(transport.get_extra_info("peername"))
         handle = transport.get_extra_info("socket")
@@ -121,7 +121,7 @@ class Link(asyncio.Protocol):
         self.opened()
 
     def data_received(self, data: bytes) -> None:
-        """Take frames out of the stream."""
+        """Parse and dispatch all complete frames."""
         buffer = self._buffer
         buffer += data
         at = 0
@@ -150,17 +150,17 @@ class Link(asyncio.Protocol):
             del buffer[:at]
 
     def pause_writing(self) -> None:
-        """Too much is unsent."""
+        """Mark the link as unwritable, because its write buffer is full."""
         self.is_writable = False
         self.unwritable()
 
     def resume_writing(self) -> None:
-        """Enough has been sent."""
+        """Mark the link as writable again."""
         self.is_writable = True
         self.writable()
 
     def hold_reading(self, hold: bool) -> None:
-        """Take nothing more from the other side, or go on."""
+        """Pause or resume reading from the peer."""
         transport = self._transport
         if transport is None or transport.is_closing() or transport.is_reading() is not hold:
             return
@@ -170,7 +170,7 @@ class Link(asyncio.Protocol):
             transport.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- however it ended
-        """Wake whoever waits."""
+        """Mark the link as closed and notify the subclass."""
         self._transport = None
         self._is_ended = True
         self.is_writable = True

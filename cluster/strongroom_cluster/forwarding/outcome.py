@@ -1,4 +1,4 @@
-"""What becomes of a forwarded request: an answer, or one of two errors that must not be mixed up."""
+"""The outcomes of a forwarded request: a response, or one of two errors that must never be confused."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import NamedTuple
@@ -7,22 +7,22 @@ from strongroom_cluster.errors import ClusterError
 
 
 class ForwardRefused(ClusterError):
-    """The request was not begun and will not be: it is safe to try again, here or elsewhere."""
+    """The request was not started and never will be. It is safe to retry, on any node."""
 
 
 class ForwardUnknown(ClusterError):
-    """The request was sent, and nobody can say whether it happened: it must not be repeated for the caller."""
+    """The request was sent and its outcome is unknown. It must not be retried on the client's behalf."""
 
 
 class Answer(NamedTuple):
-    """What the active node says."""
+    """The active node's response."""
 
     header: Mapping[str, str]
     payload: bytes
 
 
 class Forwarded(NamedTuple):
-    """A request from another node, whose name is proved."""
+    """A request forwarded by an authenticated peer."""
 
     peer: str
     header: Mapping[str, str]
@@ -30,11 +30,11 @@ class Forwarded(NamedTuple):
     patience_seconds: float
 
 
-# Raises ForwardRefused if it did nothing, ForwardUnknown if it cannot know. Whatever else it raises is a fault, and
-# answered as unknown. It is cancelled when nobody waits for its answer any more.
+# Raises ForwardRefused if it did nothing, or ForwardUnknown if the outcome is unknown. Any other exception is a bug and
+# is reported as an unknown outcome. The handler is canceled when the sender stops waiting.
 Handler = Callable[[Forwarded], Awaitable[Answer]]
 
 
 async def refuse(_request: Forwarded) -> Answer:
-    """The `Handler` of a store that has nobody to answer yet."""
+    """Reject every request. This is the `Handler` of a store that has no real one yet."""
     raise ForwardRefused("this node answers nothing yet")

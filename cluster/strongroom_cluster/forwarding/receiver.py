@@ -1,4 +1,4 @@
-"""Answers what other nodes forward to the active one."""
+"""Handle the requests that other nodes forward to the active node."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -27,7 +27,7 @@ from strongroom_cluster.raft.refusals import Refusals
 
 _log = structlog.get_logger("strongroom.forwarding")
 
-# Of all peers together; beyond it requests are refused, and the peer answers its client so.
+# The limit for all peers together. Further requests are rejected, and the peer reports that to its client.
 RUNNING_MAX: Final = 4096
 RUNNING_BYTES_MAX: Final = 256 << 20
 LINKS_OF_PEER_MAX: Final = 4
@@ -35,7 +35,7 @@ PATIENCE_SECONDS_MAX: Final = 600.0
 
 
 class ForwardReceiver:
-    """Takes connections of members and has `handler` answer their requests."""
+    """Accepts connections from members and passes their requests to `handler`."""
 
     def __init__(self, handler: Handler, is_member: Callable[[str], bool], refusals: Refusals) -> None:
         self.refusals = refusals
@@ -50,24 +50,24 @@ class ForwardReceiver:
         self._idle.set()
 
     def make_link(self) -> asyncio.Protocol:
-        """The answering end of a connection that the cluster's listener has secured."""
+        """Create the receiving end of a connection that the cluster listener has authenticated."""
         return _AnsweringLink(self)
 
     def keep_members(self) -> None:
-        """End the connections of those who are not members any more."""
+        """Close the connections of nodes that are no longer members."""
         for link in list(self._links):
             if not self.is_member(link.peer):
                 link.end()
 
     def renew(self, credentials: Credentials) -> None:
-        """Begin nothing more for who showed a certificate of an authority that has ended; it may connect again."""
+        """Drain and close the connections of peers whose CA is no longer trusted. They may reconnect."""
         for link in self._links:
             if not link.is_trusted(credentials.trusted):
                 link.leave()
                 asyncio.get_running_loop().call_later(FAREWELL_SECONDS, link.end)
 
     async def close(self, grace_seconds: float = 0.0) -> None:
-        """Begin nothing more, say so, let what runs finish for a while, and end. Idempotent."""
+        """Announce shutdown, let running requests finish within the grace period, then close. Idempotent."""
         self.is_leaving = True
         for link in list(self._links):
             link.leave()
@@ -87,7 +87,7 @@ class ForwardReceiver:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def own(self, work: Awaitable[Any]) -> asyncio.Future[Any]:
-        """Run something until it ends or this is closed."""
+        """Run `work` as a task that `close` cancels."""
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -96,7 +96,7 @@ class ForwardReceiver:
     # Called by links
 
     def opened(self, link: "_AnsweringLink") -> None:
-        """A link is secured."""
+        """Register and welcome an authenticated link, or reject it."""
         of_peer = [other for other in self._links if other.peer == link.peer]
         if self.is_leaving or not self.is_member(link.peer) or len(of_peer) >= LINKS_OF_PEER_MAX:
             if not self.is_leaving:
@@ -107,11 +107,11 @@ class ForwardReceiver:
         link.say(Welcome(VERSION))
 
     def closed(self, link: "_AnsweringLink") -> None:
-        """A link has ended."""
+        """Unregister a closed link."""
         self._links.discard(link)
 
     def begin(self, size: int) -> bool:
-        """Whether a request of so many bytes may begin; it is counted then."""
+        """Reserve capacity for a request of `size` bytes. Return False if there is none."""
         if self.running >= RUNNING_MAX or (self.running and self.running_bytes + size > RUNNING_BYTES_MAX):
             return False
         self.running += 1
@@ -120,7 +120,7 @@ class ForwardReceiver:
         return True
 
     def done(self, size: int) -> None:
-        """A request has ended."""
+        """Release the capacity of a finished request."""
         self.running -= 1
         self.running_bytes -= size
         if not self.running:
@@ -139,39 +139,39 @@ class _AnsweringLink(Link):
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing runs for the other side."""
+        """Return whether no request from this peer is running."""
         return not self._running
 
     def leave(self) -> None:
-        """Begin nothing more, and say what was the last that was begun."""
+        """Stop accepting requests, and send the peer the number of the last one accepted."""
         if not self._is_leaving:
             self._is_leaving = True
             self.say(Leave(self._last))
 
     def opened(self) -> None:
-        """Say so."""
+        """Register with the receiver."""
         self._owner.opened(self)
 
     def refused(self, reason: str) -> None:
-        """Pass it on."""
+        """Report the rejection."""
         self._owner.refusals.refuse(reason, self.peer or self.where)
 
     def closed(self) -> None:
-        """Nobody waits any more."""
+        """Unregister from the receiver and cancel this link's requests."""
         self._owner.closed(self)
         for task in self._running.values():
             task.cancel()
 
     def unwritable(self) -> None:
-        """Who does not take answers may not ask for more."""
+        """Stop reading requests while the peer is not reading responses."""
         self.hold_reading(True)
 
     def writable(self) -> None:
-        """Go on."""
+        """Resume reading requests."""
         self.hold_reading(False)
 
     def received(self, frame: Frame) -> None:
-        """Begin a request, or stop one."""
+        """Start or cancel a request."""
         match frame:
             case Ask():
                 self._take(frame)
@@ -187,7 +187,7 @@ class _AnsweringLink(Link):
             raise FrameInvalid("a request came twice")
         owner = self._owner
         if self._is_leaving:
-            return  # the other side knows
+            return  # the Leave frame has already told the peer
         self._last = ask.number
         if not owner.is_member(self.peer):
             self.say(Refuse(ask.number, "this node is no member of the cluster any more"))

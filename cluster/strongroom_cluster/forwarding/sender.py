@@ -1,4 +1,4 @@
-"""Sends requests to the active node, each once."""
+"""Forward requests to the active node, each at most once."""
 
 import asyncio
 import socket
@@ -33,10 +33,10 @@ WAITING_MAX: Final = 4096
 
 
 class ForwardSender:
-    """One connection to whoever is active. For one event loop."""
+    """Holds one connection to the current active node. Use it on one event loop only."""
 
     def __init__(self, credentials: Credentials | None, connect_seconds_max: float = CONNECT_SECONDS_MAX) -> None:
-        """Without credentials nobody can be dialled."""
+        """Create a sender. Without credentials, it cannot dial other nodes."""
         self.refusals = Refusals("active node refused")
         self._connect_seconds_max = connect_seconds_max
         self._flight = _Flight()
@@ -49,7 +49,7 @@ class ForwardSender:
             self.renew(credentials)
 
     def renew(self, credentials: Credentials) -> None:
-        """Show another certificate, and trust other authorities, on new connections."""
+        """Use a new certificate and CAs for new connections, and retire links that are no longer trusted."""
         self._context = make_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
         for link in list(self._open):
             if not link.is_trusted(credentials.trusted):
@@ -57,21 +57,21 @@ class ForwardSender:
 
     @property
     def flight(self) -> int:
-        """How many requests are on their way."""
+        """Return the number of requests in flight."""
         return self._flight.count
 
     def prepare(self, peer: str, address: str) -> None:
-        """Connect ahead of the first request, once it is known who is active."""
+        """Connect to a newly known active node ahead of the first request."""
         if not self._is_closed and self._usable((peer, address)) is None:
             self._dial((peer, address))
 
     async def forward(
         self, peer: str, address: str, header: Mapping[str, str], payload: bytes, patience_seconds: float
     ) -> Answer:
-        """Have `peer` at `address` (host:port) answer a request.
+        """Forward a request to `peer` at `address` (host:port) and return its response.
 
-        Raises ForwardRefused if surely nothing happened, also because of what was given; ForwardUnknown if it was
-        sent and there is no answer.
+        Raises ForwardRefused if the request certainly had no effect, as when it is too large. Raises ForwardUnknown if
+        it was sent but no response arrived.
         """
         link: _AskingLink | None = None
         begun = asyncio.get_running_loop().time()
@@ -92,15 +92,15 @@ class ForwardSender:
             raise ForwardUnknown("the active node did not answer in time") from None
 
     def abandon(self, peer: str) -> None:
-        """Wait no more for a node that is not active any more: what it has not answered by now is unknown."""
+        """Close the links to a former active node. Its pending requests fail with ForwardUnknown."""
         for link in list(self._open):
             if link.peer == peer:
                 link.end()
 
     async def close(self, grace_seconds: float = 0.0) -> None:
-        """Send nothing more, wait for answers for a while, end all connections. Idempotent.
+        """Stop sending, wait up to the grace period for responses, then close all connections. Idempotent.
 
-        What is still on its way then ends as unknown.
+        Requests that are still in flight then fail with ForwardUnknown.
         """
         self._is_closed = True
         if grace_seconds:
@@ -115,7 +115,7 @@ class ForwardSender:
     # Connecting
 
     async def _connected(self, target: tuple[str, str]) -> "_AskingLink":
-        """A link that can be written to. Raises ForwardRefused."""
+        """Return a writable link to the target, dialing if necessary. Raises ForwardRefused."""
         if self._is_closed:
             raise ForwardRefused("this node stops")
         link = self._usable(target)
@@ -123,7 +123,7 @@ class ForwardSender:
             dial = self._dial(target)
             self._wanted.append(target)
             try:
-                await asyncio.wait([dial])  # others may wait for the same: it goes on if one of them is cancelled
+                await asyncio.wait([dial])  # the dial is shared, so it must survive the cancellation of one waiter
             finally:
                 self._wanted.remove(target)
             if dial.cancelled():
@@ -180,11 +180,11 @@ class ForwardSender:
     # Called by links
 
     def opened(self, link: "_AskingLink") -> None:
-        """A link is secured."""
+        """Register an authenticated link."""
         self._open.add(link)
 
     def closed(self, link: "_AskingLink") -> None:
-        """A link has ended."""
+        """Unregister a closed link."""
         self._open.discard(link)
         self._links = {target: other for target, other in self._links.items() if other is not link}
 
@@ -201,7 +201,7 @@ class InsideSender(ForwardSender):
 
 
 class _AskingLink(Link):
-    """A connection to the active node, with the requests that wait for it."""
+    """A connection to the active node, with its pending requests."""
 
     def __init__(self, owner: ForwardSender) -> None:
         super().__init__()
@@ -215,27 +215,27 @@ class _AskingLink(Link):
 
     @property
     def is_usable(self) -> bool:
-        """Whether requests may be sent."""
+        """Return whether requests may be sent."""
         return self.is_open and not self._is_retired
 
     def retire(self) -> None:
-        """End as soon as nothing is waited for."""
+        """Stop using the link, and close it once no request is pending."""
         self._is_retired = True
         if not self._asked:
             self.finish()
 
     async def until_welcome(self) -> None:
-        """Wait until the other side takes requests. Raises ConnectionResetError if it will not."""
+        """Wait until the peer accepts requests. Raises ConnectionResetError if it closes the link instead."""
         await self._welcome.wait()
         if not self.is_usable:
             raise ConnectionResetError("the other side ended the connection at once")
 
     async def until_writable(self) -> None:
-        """Wait while the other side does not read. Returns if the connection ends, too."""
+        """Wait until the write buffer has drained or the connection is closed."""
         await self._writable.wait()
 
     def ask(self, header: Mapping[str, str], payload: bytes, patience_ms: int) -> int:
-        """Send a request; its number. Raises ForwardRefused if it was not sent."""
+        """Send a request and return its number. Raises ForwardRefused if it was not sent."""
         if not self.is_usable:
             raise ForwardRefused("the connection to the active node has just ended")
         number = self._last + 1
@@ -249,7 +249,7 @@ class _AskingLink(Link):
         return number
 
     async def answer(self, number: int) -> Answer:
-        """The answer to a request. The other side gets a message if nobody waits any more."""
+        """Wait for the response to a request. If the wait is canceled, send the peer a Cancel frame."""
         answered = self._asked[number]
         try:
             return await answered
@@ -262,30 +262,30 @@ class _AskingLink(Link):
     # Called by the connection
 
     def opened(self) -> None:
-        """Say so."""
+        """Register with the sender."""
         self._owner.opened(self)
 
     def refused(self, reason: str) -> None:
-        """Pass it on."""
+        """Report the rejection."""
         self._owner.refusals.refuse(reason, self.peer or self.where)
 
     def closed(self) -> None:
-        """Whoever waits will never know."""
+        """Wake all waiters, and fail pending requests with ForwardUnknown."""
         self._welcome.set()
         self._writable.set()
         self._owner.closed(self)
         self._fail(0, ForwardUnknown("the connection to the active node was lost"))
 
     def unwritable(self) -> None:
-        """Requests wait until the other side reads."""
+        """Block new requests until the peer reads again."""
         self._writable.clear()
 
     def writable(self) -> None:
-        """They may go on."""
+        """Unblock waiting requests."""
         self._writable.set()
 
     def received(self, frame: Frame) -> None:
-        """Give an answer to whoever waits for it; one that came too late, to nobody."""
+        """Dispatch a frame. A response that arrives after its waiter has gone is dropped."""
         match frame:
             case Welcome(version):
                 if version != VERSION or self._welcome.is_set():
@@ -329,7 +329,7 @@ def _require_peer(link: Link, peer: str) -> None:
 
 
 class _Flight:
-    """How much may be on its way. Those who wait go in the order in which they came."""
+    """A limit on the number and total size of requests in flight. Waiters are admitted in FIFO order."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -338,7 +338,7 @@ class _Flight:
         self._waiting: deque[tuple[asyncio.Future[None], int]] = deque()
 
     async def enter(self, size: int) -> None:
-        """Take part, until `leave`. Raises ForwardRefused if too many wait already."""
+        """Reserve capacity until `leave`. Raises ForwardRefused if too many requests are already waiting."""
         if self._waiting or not self._has_room(size):
             if len(self._waiting) >= WAITING_MAX:
                 raise ForwardRefused("too many requests wait for the active node")
@@ -357,7 +357,7 @@ class _Flight:
             self._count(size)
 
     async def until_empty(self, seconds: float) -> None:
-        """Wait until nothing is on its way, at most so long."""
+        """Wait up to `seconds` until no request is in flight."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while self.count:
@@ -373,7 +373,7 @@ class _Flight:
         self._bytes += size
 
     def leave(self, size: int) -> None:
-        """What took part has ended."""
+        """Release the capacity of a finished request."""
         self.count -= 1
         self._bytes -= size
         self._admit()

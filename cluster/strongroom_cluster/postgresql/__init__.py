@@ -1,1 +1,1 @@
-"""A cluster over one PostgreSQL, which keeps the ordered log and whole states."""
+"""A cluster over one PostgreSQL database, which stores the ordered log and snapshots of the state."""

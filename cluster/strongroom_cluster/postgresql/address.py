@@ -36,12 +36,12 @@ class AddressInvalid(ClusterError):
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """A database: the servers that may have it, in order, and a URL for the driver with all other parameters."""
+    """A database address: its candidate servers, in order, and a driver URL with all other parameters."""
 
     url: str = field(repr=False)
     servers: tuple[tuple[str, int], ...]
     system_tls: SystemTLS | None = None
-    """Set if the system's CAs verify the server, which the driver cannot be told in a URL."""
+    """Set if the server is verified with the system's CAs, which a driver URL cannot express."""
 
 
 def read_address(text: str, environ: Mapping[str, str] = os.environ) -> Address:

@@ -1,4 +1,4 @@
-"""Proposals of the active node: one statement is under way, and what waits meanwhile travels in the next."""
+"""Append the active node's proposals. One statement is in flight at a time, and the next batches those waiting."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -13,10 +13,10 @@ from strongroom_cluster.postgresql.states import Stored
 from strongroom_cluster.stats import Ring
 
 RENEW_SECONDS: Final = 1.0
-"""The lead is renewed after so long without an append: a third of what others wait for it."""
+"""The leader renews its lease after this long without an append: a third of the lease duration."""
 
 BATCH_BYTES_MAX: Final = 32 << 20
-"""Of one statement; the first command goes whatever its size."""
+"""The size limit of one statement. The first command is always included, whatever its size."""
 
 _APPLIED_SECONDS_MAX: Final = 5.0
 
@@ -24,11 +24,14 @@ _APPLIED_SECONDS_MAX: Final = 5.0
 class _Proposal(NamedTuple):
     entry: bytes
     acknowledged: asyncio.Future[int]
-    state: Stored | None = None  # which is to take the place of everything
+    state: Stored | None = None  # a snapshot that replaces the entire state
 
 
 class Appends:
-    """`add` takes proposals, `run` appends them while this node leads. `reload` takes the newest state as the copy."""
+    """The proposal queue: `add` enqueues, and `run` appends while this node leads.
+
+    `reload` replaces the local copy with the latest snapshot.
+    """
 
     def __init__(
         self,
@@ -48,40 +51,40 @@ class Appends:
         self._woken = asyncio.Event()
         self._is_stopping = False
         self.seconds = Ring()
-        """From sending commands to their acknowledgement."""
+        """The latency from sending commands to their acknowledgment."""
 
     @property
     def is_busy(self) -> bool:
-        """Whether something is under way that others may see before this node has applied it."""
+        """Return whether an append is in flight, which other nodes may see before this node applies it."""
         return bool(self._flight)
 
     def add(self, command: bytes) -> asyncio.Future[int]:
-        """Queue a command; its index when it is in the log and applied here."""
+        """Queue a command. The future resolves to its index once it is committed and applied on this node."""
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._waiting.append(_Proposal(COMMAND + command, acknowledged))
         self._woken.set()
         return acknowledged
 
     def restore(self, state: Stored) -> asyncio.Future[int]:
-        """Queue a state of the database; the index from which on it counts, when it is in place here."""
+        """Queue the restore of a stored snapshot. The future resolves to its index once this node has loaded it."""
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._waiting.append(_Proposal(b"", acknowledged, state))
         self._woken.set()
         return acknowledged
 
     def begin(self) -> None:
-        """Forget an earlier `stop`. One that comes from now on counts, even before `run` has taken its first step."""
+        """Clear an earlier `stop`. A later `stop` takes effect even if `run` has not started yet."""
         self._is_stopping = False
 
     def stop(self) -> None:
-        """Finish what waits, then end `run`."""
+        """Make `run` return after it has appended the waiting proposals."""
         self._is_stopping = True
         self._woken.set()
 
     async def run(self) -> None:
-        """Append until the lead is lost, or `stop` is called. Whatever is queued then is refused.
+        """Append until leadership is lost or `stop` is called, then reject any proposals still queued.
 
-        Raises what applying an entry raises: it is in the log, and this copy is behind it.
+        Errors from applying an entry propagate. The entry is then in the log, but not in the local copy.
         """
         try:
             while self._lead.term and not (self._is_stopping and not self._waiting):
@@ -96,7 +99,7 @@ class Appends:
             _refuse(waiting, ProposalRefused("this node is not active any more"))
 
     async def _pause(self) -> None:
-        """Until something is proposed; now and then the lead is renewed."""
+        """Wait for a proposal, and renew the lease if none arrives in time."""
         await pause(self._woken, RENEW_SECONDS)
         if not self._waiting and not self._is_stopping:
             await self._lead.renew()
@@ -111,7 +114,7 @@ class Appends:
             return
         try:
             term = 0
-            while not term and self._lead.term:  # what surely did not happen may go again, in the same order
+            while not term and self._lead.term:  # an append that certainly failed can be retried, in the same order
                 term = await self._lead.append(first, [proposal.entry for proposal in batch])
         except DatabaseRefused as error:
             _refuse(batch, (ProposalFull if error.is_full else ProposalRefused)(str(error)))
@@ -126,7 +129,7 @@ class Appends:
         self._flight = []
 
     async def _restore(self, proposal: _Proposal, state: Stored, at: int) -> None:
-        """Let a state take the place of the entry `at`: other nodes find no such entry, and load the newest state."""
+        """Commit a snapshot in place of entry `at`. Other nodes find that entry missing and load the snapshot."""
         try:
             is_restored = await self._lead.restore(at, state.id, state.parts)
         except ProposalUndecided as error:
@@ -137,12 +140,12 @@ class Appends:
             return
         loading = asyncio.ensure_future(self._reload())
         while not (await asyncio.wait([loading], timeout=RENEW_SECONDS))[0]:
-            await self._lead.renew()  # a large state takes longer than others wait for a silent leader
+            await self._lead.renew()  # loading a large snapshot can outlast the lease
         try:
             loading.result()
         except (DatabaseAway, DatabaseRefused):
-            await self._lead.release()  # whoever follows loads it, this node too
-        # What waits rests on what was there before.
+            await self._lead.release()  # every follower loads the snapshot, including this node
+        # The waiting proposals are based on the replaced state.
         waiting, self._waiting = self._waiting, []
         _refuse(waiting, ProposalRefused("a snapshot was restored meanwhile"))
         if await self._until_applied(at, _APPLIED_SECONDS_MAX):
@@ -151,7 +154,7 @@ class Appends:
             _refuse([proposal], ProposalUndecided("the snapshot is restored, and not in place on this node yet"))
 
     def _take(self) -> list[_Proposal]:
-        """The next entries that fit into one statement; a state goes alone."""
+        """Dequeue the proposals that fit in one statement. A snapshot is always dequeued alone."""
         count, size = 0, 0
         for proposal in self._waiting:
             size += len(proposal.entry)
@@ -164,7 +167,7 @@ class Appends:
         return batch
 
     async def _acknowledge(self, batch: list[_Proposal], first: int, term: int) -> None:
-        """Apply what is in the log, or see that it is applied if another node leads by now."""
+        """Apply and acknowledge committed entries. If leadership was lost, wait for the follower to apply them."""
         if self._lead.term:
             for index, proposal in enumerate(batch, first):
                 self._copy.apply(index, term, proposal.entry)

@@ -1,4 +1,4 @@
-"""Keeps the log short while this node leads: writes a new state when the log has grown, then deletes what it covers."""
+"""Log compaction on the leader: write a snapshot when the log has grown, then delete the entries that it covers."""
 
 import asyncio
 from collections.abc import Callable
@@ -18,19 +18,19 @@ _log = structlog.get_logger("strongroom.postgresql")
 
 LOG_BYTES_MIN: Final = 64 << 20
 TRAILING_ENTRIES: Final = 10_000
-"""Entries that stay, if they are no more than `LOG_BYTES_MIN`: for nodes that were away for a moment."""
+"""Entries retained after compaction, up to `LOG_BYTES_MIN`, for nodes that were briefly unreachable."""
 
 _LOOK_SECONDS: Final = 5.0
-_RETRY_SECONDS: Final = 60.0  # what failed has written parts for nothing
+_RETRY_SECONDS: Final = 60.0  # long, because each failed attempt writes parts in vain
 
 
 def is_due(log_bytes: int, store_bytes: int, log_bytes_min: int) -> bool:
-    """Whether a new state is worth writing: so at most two bytes more are written for each byte of the log."""
+    """Return whether a snapshot is due. The threshold limits snapshots to two bytes per byte of log."""
     return log_bytes >= max(log_bytes_min, store_bytes // 2)
 
 
 class Cleaning:
-    """`run` while this node leads. `lead` gives the present term, 0 if it is lost."""
+    """The compaction task, which runs while this node leads. `lead` returns the current term, or 0 once it is lost."""
 
     def __init__(
         self,
@@ -48,17 +48,17 @@ class Cleaning:
         self._log_bytes_min = log_bytes_min
         self._trailing_entries = trailing_entries
         self._session: Session | None = None
-        self._begins_at: int | None = None  # what the copy had applied where the newest state ends
+        self._begins_at: int | None = None  # the copy's `applied_bytes` at the latest snapshot
         self._woken = asyncio.Event()
         self._is_stopping = False
 
     @property
     def log_bytes(self) -> int:
-        """Size of the entries since the newest state, 0 if that is not known."""
+        """Return the size of the entries since the latest snapshot, or 0 if unknown."""
         return 0 if self._begins_at is None else self._copy.applied_bytes - self._begins_at
 
     async def run(self) -> None:
-        """Look now and then, until `stop` or until the lead is lost."""
+        """Check periodically whether to compact, until `stop` is called or leadership is lost."""
         self._is_stopping = False
         self._begins_at = None
         while not self._is_stopping and self._lead():
@@ -66,9 +66,9 @@ class Cleaning:
             try:
                 await self._look()
             except CopyForeign as error:
-                _log.warning("log not cleaned", reason=str(error))  # who appends finds the same, and ends the node
+                _log.warning("log not cleaned", reason=str(error))  # the appender fails too, and stops the node
                 return
-            except (ClusterError, StorageError) as error:  # the latter if another state takes the place of this one
+            except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
                 _log.warning("log not cleaned", reason=str(error))
                 pause = _RETRY_SECONDS
             await self._pause(pause)
@@ -76,7 +76,7 @@ class Cleaning:
         self._hang_up()
 
     def stop(self) -> None:
-        """Break off what is under way; half a state does no harm."""
+        """Abort any compaction in progress. A partial snapshot is harmless."""
         self._is_stopping = True
         self._woken.set()
         self._hang_up()

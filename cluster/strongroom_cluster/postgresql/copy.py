@@ -1,4 +1,4 @@
-"""A node's local copy of the state: a cache, which the database can make again at any time."""
+"""A node's local copy of the state: a cache that can be rebuilt from the database at any time."""
 
 import shutil
 from collections.abc import Callable
@@ -19,14 +19,14 @@ _log = structlog.get_logger("strongroom.postgresql")
 
 HISTORY_KEY: Final = RESERVED + b"history"
 NOTHING: Final = bytes([KIND_NOTHING])
-"""The entry that begins a term."""
+"""The no-op entry that starts a term."""
 
 COMMAND: Final = bytes([KIND_COMMAND])
-"""What comes before a command."""
+"""The prefix of an entry that holds a command."""
 
 
 def open_backend(folder: Folder) -> LMDBBackend:
-    """The copy as the last process left it, if nothing but a process can have died since; else an empty one."""
+    """Open the local copy, discarding it first if the machine has rebooted since an unclean shutdown."""
     marker = folder.marker()
     if folder.live.exists() and (marker is None or not marker.vouches(boot_id())):
         _log.warning("local copy not trusted after a restart of the machine, it is loaded anew")
@@ -37,29 +37,29 @@ def open_backend(folder: Folder) -> LMDBBackend:
 
 
 class Copy:
-    """Applies entries to the copy. `era` counts how often it was replaced whole; `on_replaced` are called then."""
+    """Applies entries to the local copy. Each full replacement increments `era` and calls `on_replaced`."""
 
     def __init__(self, backend: LMDBBackend) -> None:
         self.machine = StateMachine(backend)
         self.backend = backend
         self.era = 0
-        self.applied_bytes = 0  # since the start
+        self.applied_bytes = 0  # since startup
         self.is_restored = False
         self.on_replaced: list[Callable[[], None]] = []
 
     @property
     def place(self) -> Place:
-        """Its end."""
+        """Return the position of the last applied entry."""
         history = self.backend.get(HISTORY_KEY) or b""
         return Place(self.machine.applied_index, self.machine.applied_term, history.decode())
 
     def begin(self, history: str) -> None:
-        """Take note of what it is a copy of."""
+        """Record the history ID of the database, unless the copy already has one."""
         if self.backend.get(HISTORY_KEY) is None:
             self.backend.apply([(HISTORY_KEY, history.encode())])
 
     def apply(self, index: int, term: int, entry: bytes) -> None:
-        """Carry out an entry, the one after the last. Raises CommandInvalid or StoreFull, and nothing has happened."""
+        """Apply the next entry. Raises CommandInvalid or StoreFull without changing the store."""
         kind = entry[:1]
         self.applied_bytes += len(entry)
         if kind == COMMAND:
@@ -70,7 +70,7 @@ class Copy:
             raise CommandInvalid(f"entry {index} is of kind {kind.hex()}, which this program does not know")
 
     def replace(self, file: Path, *, is_restored: bool) -> None:
-        """Put a synced file in the place of everything."""
+        """Replace the entire copy with a synced store file."""
         retired = self.backend.adopt(file)
         retired.unlink(missing_ok=True)
         self.machine.reload()

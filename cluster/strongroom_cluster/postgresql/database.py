@@ -1,4 +1,4 @@
-"""The database as a node reaches it: whichever of its servers takes writes, and only if it fits the node's copy."""
+"""Connect to whichever database server accepts writes, and verify that its log continues the node's local copy."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
@@ -31,25 +31,25 @@ RETRY_SECONDS: Final = 0.05
 BACKOFF_SECONDS_MIN: Final = 0.015
 BACKOFF_SECONDS_MAX: Final = 5.0
 _BACKOFF_FACTOR: Final = 1.5
-_LOCK: Final = 0x5354524F4E47  # "STRONG": of whoever makes the tables
+_LOCK: Final = 0x5354524F4E47  # "STRONG": the advisory lock for creating the tables
 
 TWIN_SECONDS: Final = 15.0
-"""After so long a session in this node's name is not one that its last process left: keepalives end those sooner."""
+"""A session with this node's ID that lasts this long is not left over from a crash: keepalives close those sooner."""
 
 
 class CopyForeign(ClusterError):
-    """The database does not continue what this node has applied. The message says what to do."""
+    """The database's log does not continue what this node has applied. The message states the remedy."""
 
 
 class Database:
-    """Opens sessions of the node `node_id`. `place` is the end of its copy, which lies in `folder`."""
+    """Opens sessions for the node `node_id`. `place` returns the position of its local copy in `folder`."""
 
     def __init__(self, address: Address, table: str, place: Callable[[], Place], folder: Path, node_id: str) -> None:
-        """`table` is the prefix of the tables' names. Raises NameInvalid."""
+        """Prepare the statements, with `table` as the prefix of the table names. Raises NameInvalid."""
         self.statements = statements(table)
         """Usable once `create` has found the schema."""
         self.format = OLDEST
-        """The newest format that all nodes read, as last seen. It never goes down."""
+        """The latest format that all nodes can read, as last seen. It never decreases."""
         self.history = ""
         self.audible = asyncio.Event()
         """Cleared during a silence drill: leader and follower wait for it before each query."""
@@ -60,10 +60,10 @@ class Database:
         self._folder = folder
         self._node_id = node_id
         self._name = f"strongroom {node_id}"
-        self._process = int.from_bytes(random_bytes(4), "big") >> 1  # a number that no other process has
-        self._first = 0  # the server that answered last is tried first
+        self._process = int.from_bytes(random_bytes(4), "big") >> 1  # a random ID of this process
+        self._first = 0  # the server that responded last is tried first
         self.knows_place = True
-        """Whether the database still had the entry that this node's copy ended with when a session was opened last."""
+        """Whether the database still had the local copy's last entry when the latest session was opened."""
         self._warned: set[str] = set()
         self._probed: set[tuple[str, int]] = set()  # servers that are known to be in session mode
         self._has_standbys = False
@@ -73,7 +73,7 @@ class Database:
         return await self._connect(self._check)
 
     async def _connect(self, check: Callable[[Session], Awaitable[None]] | None = None) -> Session:
-        """Open a session with the first server that takes writes and passes `check`."""
+        """Open a session with the first server that accepts writes and passes `check`."""
         servers = self._address.servers
         failures: list[ClusterError] = []
         start = self._first
@@ -135,10 +135,10 @@ class Database:
             session.end()
 
     async def read(self, session: Session, query: str, proving_query: str, *arguments: object) -> list[asyncpg.Record]:
-        """Run a query that returns the lead, with proof that the server is still the primary where that is possible.
+        """Run a query that returns the leader row, proving if possible that the server is still the primary.
 
-        `proving_query` runs instead if the server has synchronous standbys, which it may get at any time.
-        Raises DatabaseAway, DatabaseRefused or CopyForeign.
+        `proving_query` runs instead if the server has synchronous standbys, which it may get at any time. Raises
+        DatabaseAway, DatabaseRefused or CopyForeign.
         """
         rows = [] if self._has_standbys else await session.ask(query, *arguments)
         if not rows or rows[0]["standbys"]:
@@ -156,9 +156,9 @@ class Database:
             raise
 
     async def raise_format(self, term: int, node_ids: Collection[str]) -> None:
-        """Put this program's format in force if all `node_ids` are connected, and all connected nodes read it.
+        """Raise the cluster's format to this version's if all `node_ids` are connected and all nodes support it.
 
-        `term` is the one in which this node leads. Raises DatabaseAway, DatabaseRefused or CopyForeign.
+        `term` is this leader's term. Raises DatabaseAway, DatabaseRefused or CopyForeign.
         """
         session = await self.open()
         try:
@@ -175,9 +175,9 @@ class Database:
         self.format = max(self.format, number)
 
     async def claim_name(self, address: str) -> None:
-        """See that no other node is connected under this one's id; `address` is where others reach this one.
+        """Verify that no other node is connected with this node's ID. `address` is this node's cluster address.
 
-        Raises DatabaseRefused, which names both, DatabaseAway or CopyForeign.
+        Raises DatabaseRefused, which names both nodes, DatabaseAway or CopyForeign.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + TWIN_SECONDS

@@ -1,30 +1,30 @@
-"""What follows from what the database says: whether the lead is free, and whether a copy fits its log. Pure."""
+"""Decide whether leadership is available, and whether a local copy matches the database's log. Pure."""
 
 from dataclasses import dataclass
 from typing import Final
 
 LEASE_SECONDS: Final = 3.0
-"""How long a leader may be silent, by the database's clock. Its session ends much sooner if its process dies."""
+"""The leader's lease duration, by the database's clock. If its process dies, its session closes much sooner."""
 
 RETURN_SECONDS: Final = 0.1
 
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """The row of the lead, as one query found it, with the end of the log. An empty `holder` has given it up."""
+    """The leader row and the last log index, from one query. `holder` is empty if the leader has stepped down."""
 
     term: int
     holder: str
     address: str  # host:port of the holder's cluster port
-    silence_seconds: float  # by the database's clock; below zero if that was set back
-    is_connected: bool  # the holder's session is there
+    silence_seconds: float  # since the last renewal, by the database's clock; negative if that was set back
+    is_connected: bool  # the holder's session exists
     last_index: int
 
 
 def is_free(seen: Sight, missing_seconds: float) -> bool:
-    """Whether a node may take the lead. `missing_seconds`: for how long the holder's session has not been there.
+    """Return whether a node may take over. `missing_seconds` is how long the holder's session has been gone.
 
-    A leader that only lost its connection is back within `RETURN_SECONDS`, and then nobody has to change over.
+    A leader that only lost its connection reconnects within `RETURN_SECONDS`, which avoids a failover.
     """
     is_silent = abs(seen.silence_seconds) > LEASE_SECONDS
     return not seen.holder or is_silent or missing_seconds >= RETURN_SECONDS
@@ -32,7 +32,7 @@ def is_free(seen: Sight, missing_seconds: float) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """The end of a local copy: the index and the term of its last entry, and which history it is of."""
+    """The position of a local copy: the index and term of its last entry, and the ID of its history."""
 
     index: int
     term: int
@@ -41,15 +41,18 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Extent:
-    """What a database holds: which history, up to where, and the term of the entry that a copy ends with."""
+    """The extent of the database's log: its history ID, its last index, and its term for the copy's last entry."""
 
     history: str
     last_index: int
-    term: int | None  # None if that entry is not in the log any more
+    term: int | None  # None if that entry is no longer in the log
 
 
 def foreign(place: Place, extent: Extent, folder: str) -> str:
-    """Why a copy has what the database has not, and what to do; empty if it fits. Such a copy answers nothing."""
+    """Explain how a copy diverges from the database and how to fix it, or return an empty string if it matches.
+
+    A diverged copy must not serve requests.
+    """
     if place.history and place.history != extent.history:
         what = "the database is another one than this node's copy was made of"
     elif place.index > extent.last_index:

@@ -1,4 +1,4 @@
-"""New entries and read indexes: one question to the database at a time, shared by all who wait for its answer."""
+"""Fetch new entries and read indexes, with one database query at a time that all waiting readers share."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -15,11 +15,11 @@ from strongroom_cluster.postgresql.session import Session
 _log = structlog.get_logger("strongroom.postgresql")
 
 LOOK_SECONDS: Final = 0.1
-"""How often a standby looks when nobody asks."""
+"""How often a standby polls when no read is waiting."""
 
 
 class Follower:
-    """Belongs to one task; others may `ask` at any time. `applied` is called after entries were applied."""
+    """Follows the log. One task owns it, but any task may call `ask`. It calls `applied` after applying entries."""
 
     def __init__(
         self,
@@ -38,25 +38,25 @@ class Follower:
         self._asked = asyncio.Event()
 
     def ask(self) -> "asyncio.Future[int | None]":
-        """The end of the log as of now or later, once this node has applied it; None if it cannot know."""
+        """Request a read index. The future resolves once this node has applied it, or to None if it is unavailable."""
         answered: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
         self._readers.append(answered)
         self._asked.set()
         return answered
 
     def wake(self) -> None:
-        """Look now."""
+        """Trigger a poll immediately."""
         self._asked.set()
 
     async def wait(self) -> "list[asyncio.Future[int | None]]":
-        """Whoever asks next, or nobody if it is time to look anyway. They are all to be answered."""
+        """Wait for readers or the poll interval, and return the waiting readers. The caller must resolve them all."""
         if not self._readers:
             await pause(self._asked, LOOK_SECONDS)
         readers, self._readers = self._readers, []
         return readers
 
     async def look(self, *, proves: bool) -> Sight:
-        """The lead. With `proves` it is certain that no other server has taken over from the one that answers.
+        """Read the leader row. With `proves`, also verify that the server is still the primary.
 
         Raises DatabaseAway, DatabaseRefused or CopyForeign.
         """
@@ -69,7 +69,7 @@ class Follower:
         return _sight(row)
 
     async def follow(self) -> Sight:
-        """Apply all that was in the log at the call. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
+        """Apply all entries committed before the call. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
         end = 0
         while True:
             session = await self._open()
@@ -83,11 +83,11 @@ class Follower:
                     break
                 self._copy.apply(row["index"], row["entry_term"], row["data"])
             if self._copy.machine.applied_index == before < end:
-                await self._load(session)  # what comes next is gone from the log, or nobody can say that it fits
+                await self._load(session)  # the next entry was compacted, or continuity cannot be verified
                 self._fits = True
             if self._copy.machine.applied_index > before:
                 self._applied()
-            if self._copy.machine.applied_index >= end:  # others may append faster than this node asks
+            if self._copy.machine.applied_index >= end:  # the leader may outpace this node forever
                 return seen
 
     async def _open(self) -> Session:
@@ -99,7 +99,7 @@ class Follower:
         return self._session
 
     def close(self) -> None:
-        """Answer nobody any more."""
+        """Close the session and resolve all waiting readers with None."""
         if self._session is not None:
             self._session.end()
         readers, self._readers = self._readers, []
@@ -107,7 +107,7 @@ class Follower:
 
 
 def answer(readers: "list[asyncio.Future[int | None]]", index: int | None) -> None:
-    """Give everybody the same answer."""
+    """Resolve all pending readers with the same index."""
     for reader in readers:
         if not reader.done():
             reader.set_result(index)

@@ -1,4 +1,4 @@
-"""The term that a node holds in the database, and what it appends in it. Every append names the term: the fence."""
+"""A node's leadership term in the database, and its appends. Every append carries the term as a fencing token."""
 
 import asyncio
 from collections.abc import Sequence
@@ -15,37 +15,37 @@ from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused,
 _log = structlog.get_logger("strongroom.postgresql")
 
 SETTLE_SECONDS_MAX: Final = 5.0
-"""For the database to come back, before the fate of an append counts as unknown."""
+"""How long to wait for the database to return before the outcome of an append counts as unknown."""
 
 
 class Lead:
-    """Belongs to one task at a time. `node_id` and `address` are what the others read of the holder.
+    """This node's leadership, used by one task at a time. `node_id` and `address` are published in the leader row.
 
-    A term belongs to one session. If that ends, the term is raised in another one: the update waits for whatever the
-    old session still does, and afterwards the old term can do nothing more. So what is in the log then has happened,
-    and what is not never will.
+    A term belongs to one session. If that session is lost, a new session raises the term. The update waits for any
+    statement of the old session, and fences the old term. An entry that is in the log at that point is committed, and
+    any other never will be.
     """
 
     def __init__(self, database: Database, node_id: str, address: str) -> None:
-        self.term = 0  # 0: another node may hold it
-        self.since = 0  # the first of the terms that this node held without a break
+        self.term = 0  # 0 if this node is not the leader
+        self.since = 0  # the first term of this node's uninterrupted leadership
         self._database = database
         self._node_id = node_id
         self._address = address
         self._session: Session | None = None
 
     async def take(self, seen: Sight) -> bool:
-        """Begin a term, if the lead is still as it was seen. Raises DatabaseAway or DatabaseRefused."""
+        """Start a term if the leader row is unchanged since `seen`. Raises DatabaseAway or DatabaseRefused."""
         session = await self._open()
         rows = await session.ask(self._database.statements.take, seen.term, self._node_id, self._address, LEASE_SECONDS)
         self.term = self.since = rows[0]["term"] if rows else 0
         return bool(rows)
 
     async def append(self, first: int, entries: Sequence[bytes]) -> int:
-        """Append entries from index `first` on; the term in which they are in the log, 0 if they never will be.
+        """Append entries from index `first` on. Return the term in which they committed, or 0 if they never will.
 
-        Raises DatabaseRefused if they surely never will be for a reason of the database; ProposalUndecided if it
-        stays away. The lead may be lost afterwards.
+        Raises DatabaseRefused if the database rejected them, or ProposalUndecided if it stays unreachable. Leadership
+        may be lost during the call.
         """
         try:
             session = await self._open()
@@ -67,7 +67,7 @@ class Lead:
         return term
 
     async def restore(self, at: int, state: int, parts: int) -> bool:
-        """Let a state of the database count as the entry `at`; False if it never will. Raises ProposalUndecided."""
+        """Commit a stored snapshot as entry `at`. Return False if it never will be. Raises ProposalUndecided."""
         try:
             session = await self._open()
             term = self.term
@@ -80,20 +80,20 @@ class Lead:
             raise ProposalUndecided("the database did not say whether it took the state") from error
 
     async def renew(self) -> None:
-        """Show that this node is there. The lead may be lost afterwards."""
+        """Renew the lease. Leadership may be lost during the call."""
         try:
             session = await self._open()
             if self.term and not await session.ask(self._database.statements.renew, self.term):
                 self._lose("another node has taken over")
         except ProposalUndecided:
-            pass  # the lead is lost
+            pass  # leadership is lost
         except DatabaseAway as error:
             _log.warning("session of the leader lost", reason=str(error))
         except DatabaseRefused as error:
             _log.warning("lead not renewed", reason=str(error))
 
     async def release(self) -> None:
-        """Give the lead up, so that another node takes it at once."""
+        """Step down, so that another node can take over immediately."""
         term, self.term, self.since = self.term, 0, 0
         session, self._session = self._session, None
         if session is None:
@@ -106,7 +106,7 @@ class Lead:
         session.end()
 
     async def _open(self) -> Session:
-        """The session of the present term, or of the next one. Raises ProposalUndecided if the lead is lost by that."""
+        """Return the current term's session, reconnecting if needed. Raises ProposalUndecided if that fails."""
         await self._database.audible.wait()
         session = self._session
         if session is not None and session.is_open:
@@ -117,7 +117,7 @@ class Lead:
         return self._session
 
     async def _settle(self, index: int, term: int) -> int:
-        """Find out what became of an append. Raises ProposalUndecided."""
+        """Determine the outcome of an append that got no response. Raises ProposalUndecided."""
         _, found = await self._insist(self._database.statements.find, index)
         if found[0]["term"] is None and found[0]["is_covered"]:
             raise ProposalUndecided("another node has led since, and deleted the part of the log that would say")
@@ -126,9 +126,9 @@ class Lead:
         return term if has_happened else 0
 
     async def _insist(self, query: str = "SELECT 1", *arguments: object) -> "tuple[Session, list[asyncpg.Record]]":
-        """A new session in which this node holds the lead, or knows that another one does; and an answer there.
+        """Reconnect, raise the term unless another node has taken over, and return the session and `query`'s rows.
 
-        The old session can do nothing more by then. Raises ProposalUndecided.
+        The old session is fenced by then. Raises ProposalUndecided.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + SETTLE_SECONDS_MAX

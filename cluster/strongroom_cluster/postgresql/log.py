@@ -1,4 +1,4 @@
-"""The ordered log of a cluster whose entries a database keeps: follows, takes the lead, appends."""
+"""The ordered log of a cluster whose entries are stored in a database: following, leader election and appends."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -26,23 +26,23 @@ from strongroom_storage.errors import StoreFull
 _log = structlog.get_logger("strongroom.postgresql")
 
 YIELD_SECONDS: Final = 2.0
-"""How long a node that gave up the lead leaves it to others; without them it takes it again."""
+"""How long a node that stepped down waits for another node to take over before it competes again."""
 
 FULL_SECONDS: Final = 1.0
-"""Between two attempts to write the copy when there was no space."""
+"""The retry delay after the local copy ran out of disk space."""
 
 _APPLIED_SECONDS_MAX: Final = 1.0
 _Readers = list["asyncio.Future[int | None]"]
 
 
 class PostgresqlLog:
-    """`OrderedLog` over a database. `load` puts the newest whole state in the place of this node's copy.
+    """An `OrderedLog` over a database. `load` replaces this node's local copy with the latest snapshot.
 
-    Without a session that is a state which this node has restored. The log follows from `start` to `close`, and leads
-    between `enter` and `leave` only. `on_failure` is called once if this node must stop.
+    `load` is called without a session for a snapshot that this node has restored. The log follows from `start` to
+    `close`, and can lead only between `enter` and `leave`. `on_failure` is called once if this node must stop.
     """
 
-    is_full = False  # each command tries
+    is_full = False  # detected only by attempting a write
     lacks_acknowledged = False
 
     def __init__(
@@ -56,18 +56,18 @@ class PostgresqlLog:
         cleaning: Cleaning,
     ) -> None:
         self.is_stuck = False
-        """Whether this node has no space for what others have written."""
+        """Whether this node lacks the disk space to apply new entries."""
         self.leader: str | None = None
-        """Id of the node that holds the lead, as far as this node knows."""
+        """The leader's ID, as known to this node."""
         self.leader_address = ""
         self.followed = 0
-        """A term of the lead that another node holds, as this one has seen it last; 0 if nobody is known to lead."""
+        """The last seen term of another node's leadership; 0 if no leader is known."""
         self.addresses: Mapping[str, str] = {}
-        """The nodes and their addresses, as whoever can read the store has said last."""
+        """The members and their addresses, as last set by the layer that can decrypt the store."""
         self.may_try: Callable[[], bool] = lambda: True
-        """Whether this node may try to lead; others may have a say in that. It loses no lead by it."""
+        """Whether this node may compete for leadership. It does not affect a leadership that is already held."""
         self.reads_refused = 0
-        """Because the database did not answer."""
+        """The number of reads rejected because the database did not respond."""
         self._database = database
         self._copy = copy
         self._lead = lead
@@ -84,56 +84,56 @@ class PostgresqlLog:
         self._leading: asyncio.Task[None] | None = None
         self._is_closing = False
 
-    # The port
+    # The OrderedLog interface
 
     @property
     def state(self) -> Leadership:
-        """What this node may do."""
+        """Return this node's leadership state."""
         return self._watchers.state
 
     @property
     def is_active(self) -> bool:
-        """Whether this node holds the lead, and has applied all of earlier terms."""
+        """Return whether this node is the leader and has applied all entries of earlier terms."""
         return self.state is Leadership.ACTIVE and self._lead.since > 0
 
     @property
     def lead(self) -> int:
-        """The term since which this node is active without a break, 0 if it is not."""
+        """Return the first term of this node's uninterrupted leadership, or 0 if it is not active."""
         return self._lead.since if self.is_active else 0
 
     @property
     def members(self) -> Members:
-        """The nodes, and the newest format that all of them read."""
+        """Return the members, and the latest format that all of them can read."""
         return Members(self.addresses, format=self._database.format)
 
     @property
     def is_behind(self) -> bool:
-        """Whether others may see what is not applied here yet, though this node is active."""
+        """Return whether other nodes may see entries that this active node has not applied yet."""
         return self._appends.is_busy
 
     @property
     def append_seconds(self) -> Ring:
-        """How long the database takes to keep what this node proposes, and this node to apply it."""
+        """Return the latencies of committing proposals in the database and applying them locally."""
         return self._appends.seconds
 
     @property
     def log_bytes(self) -> int:
-        """Size of the entries in the database that no whole state covers; 0 where another node leads."""
+        """Return the size of the log entries that no snapshot covers, or 0 on a standby."""
         return self._cleaning.log_bytes
 
     @property
     def applied_index(self) -> int:
-        """Index of the last entry applied here."""
+        """Return the index of the last entry applied on this node."""
         return self._copy.machine.applied_index
 
     @property
     def is_restored(self) -> bool:
-        """Whether a restored snapshot took the store's place when it was last replaced."""
+        """Return whether the last replacement of the store was a snapshot restore."""
         return self._copy.is_restored
 
     @property
     def era(self) -> int:
-        """How often the whole state was replaced here."""
+        """Return how many times the entire state was replaced on this node."""
         return self._copy.era
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
@@ -145,16 +145,16 @@ class PostgresqlLog:
         return refused
 
     async def restore(self, state: Stored) -> int:
-        """Let a state of the database take the place of everything, on every node; the index from which on it counts.
+        """Replace the state on every node with a stored snapshot, and return the index at which it takes effect.
 
-        Raises ProposalRefused, and then nothing has changed, or ProposalUnknown.
+        Raises ProposalRefused if nothing was changed, or ProposalUnknown.
         """
         if not self.is_active:
             raise ProposalRefused("this node is not active")
         return await self._appends.restore(state)
 
     async def raise_format(self, node_ids: Collection[str]) -> None:
-        """Put this program's format in force, if this node leads and `node_ids` and all others read it.
+        """Raise the cluster's format to this version's if this node leads and `node_ids` and all others support it.
 
         Raises DatabaseAway, DatabaseRefused or CopyForeign.
         """
@@ -162,9 +162,9 @@ class PostgresqlLog:
             await self._database.raise_format(self._lead.term, node_ids)
 
     async def read_index(self) -> int:
-        """An index that is applied here and not older than anything acknowledged before the call.
+        """Return a locally applied index that covers all writes acknowledged before the call.
 
-        Raises ProposalRefused if the database does not answer.
+        Raises ProposalRefused if the database does not respond.
         """
         if self._running is None or self._running.done():
             raise ProposalRefused("the log is not running")
@@ -175,11 +175,12 @@ class PostgresqlLog:
         return index
 
     def confirm(self, term: int) -> "asyncio.Future[int | None] | None":
-        """Begin to prove that from the start of `term` until now nobody but this node was active."""
+        """Start proving that only this node has been active since the start of `term`."""
         proved: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
 
         def answered(asked: "asyncio.Future[int | None]") -> None:
-            # Who lost the lead meanwhile has followed the new one: that is no proof of what was read here before.
+            # A node that lost leadership has since followed the new leader, which proves nothing about its earlier
+            # reads.
             answer([proved], asked.result() if self.lead == term else None)
 
         if self.lead == term and self._running is not None and not self._running.done():
@@ -194,7 +195,7 @@ class PostgresqlLog:
         listener(self.state)
 
     def watch_leader(self, listener: Callable[[str | None], None]) -> None:
-        """Call `listener` with the leader's id, None for none, whenever another one is known."""
+        """Call `listener` with the leader's ID, or None, whenever the known leader changes."""
         self._watchers.on_leader.append(listener)
 
     def after_apply(self, listener: Callable[[int], None]) -> None:
@@ -202,35 +203,35 @@ class PostgresqlLog:
         self._watchers.on_applied.append(listener)
 
     async def next_change(self, seconds: float) -> None:
-        """Wait until another node leads or this one's state changes, at most so long."""
+        """Wait up to `seconds` for a change of the leader or of this node's state."""
         await self._watchers.next_change(seconds)
 
     async def until_applied(self, index: int, seconds: float) -> bool:
-        """Wait until this node has applied `index`, at most so long; whether it has."""
+        """Wait up to `seconds` until this node has applied `index`, and return whether it has."""
         if self.applied_index < index:
             await self._watchers.next_applied(index, seconds)
         return self.applied_index >= index
 
-    # Life
+    # Lifecycle
 
     async def start(self) -> None:
-        """Apply what the database has, and follow it. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
+        """Catch up with the database and start following. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
         if self._running is None:
             self._note(await self._follower.follow())
             self._running = asyncio.get_running_loop().create_task(self._run(), name="postgresql log")
 
     def enter(self) -> None:
-        """Lead from now on, if nobody else does."""
+        """Start competing for leadership."""
         self._may_lead = True
         self._follower.wake()
 
     async def leave(self) -> None:
-        """Lead no more; others take over at once. Idempotent."""
+        """Step down and stop competing, so that another node can take over immediately. Idempotent."""
         self._may_lead = False
         await self._stand_back()
 
     async def hand_over(self) -> bool:
-        """Let another node lead; whether one does. Without others this node leads again after a moment."""
+        """Step down and return whether another node took over. If none does, this node soon leads again."""
         if self._leading is None:
             return self.leader is not None
         loop = asyncio.get_running_loop()
@@ -241,7 +242,7 @@ class PostgresqlLog:
         return self.leader not in {None, self._node_id}
 
     async def close(self) -> None:
-        """Let what is in flight finish, then stop. Idempotent."""
+        """Wait for commands in flight, then stop. Idempotent."""
         await self.leave()
         self._is_closing = True
         self._follower.wake()
@@ -279,7 +280,7 @@ class PostgresqlLog:
                 return
 
     async def _turn(self, readers: _Readers) -> None:
-        """Look once, and do what follows from it."""
+        """Poll once: serve the waiting readers, apply new entries, and take over if leadership is available."""
         if self._lead.since:
             if readers:
                 answer(readers, await self._prove())
@@ -293,7 +294,7 @@ class PostgresqlLog:
             await self._take(seen)
 
     def _missing_seconds(self, seen: Sight) -> float:
-        """For how long the session of the present leader has not been there."""
+        """Return how long the current leader's session has been gone."""
         now = asyncio.get_running_loop().time()
         if seen.is_connected or self._missed[0] != seen.term:
             self._missed = (seen.term, now)
@@ -304,7 +305,7 @@ class PostgresqlLog:
         return is_ready and asyncio.get_running_loop().time() >= self._yields_until
 
     async def _prove(self) -> int | None:
-        """The applied index, if this node still leads and has applied all that others can see."""
+        """Return the applied index if this node still leads and has applied everything that others can see."""
         since = self._lead.since
         seen = await self._follower.look(proves=True)
         if not since or self._lead.since != since or not since <= seen.term <= self._lead.term:
@@ -313,21 +314,21 @@ class PostgresqlLog:
         return self.applied_index if is_applied and self._lead.since == since else None
 
     async def _take(self, seen: Sight) -> None:
-        """Begin a term, if nobody else was faster."""
+        """Start a term, unless another node wins the race."""
         if not await self._lead.take(seen):
             return
         try:
             while (found := await self._follower.follow()).term != self._lead.term:
                 if found.term > self._lead.term:
                     return
-                self._follower.close()  # it asks another server than the one that has taken the term
+                self._follower.close()  # the follower is connected to a server other than the one that granted the term
             index = self.applied_index + 1
             term = await self._lead.append(index, [NOTHING])
             if not term:
                 return
             self._copy.apply(index, term, NOTHING)
             if self._lead.since:
-                self._lead.since = term  # that of the first entry, as others see it: a session may have ended meanwhile
+                self._lead.since = term  # the first entry's term, as others see it; a reconnect may have raised it
             self._applied()
             if not self._may_lead:
                 return
@@ -341,7 +342,7 @@ class PostgresqlLog:
         self._note_leader(self._node_id)
 
     async def _serve(self) -> None:
-        """Append what is proposed until the lead is lost or given up."""
+        """Append proposals until leadership is lost or given up."""
         cleaning = asyncio.get_running_loop().create_task(self._cleaning.run(), name="postgresql cleaning")
         try:
             await self._appends.run()

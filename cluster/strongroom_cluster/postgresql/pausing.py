@@ -1,10 +1,10 @@
-"""Pauses that end early."""
+"""An interruptible sleep."""
 
 import asyncio
 
 
 async def pause(woken: asyncio.Event, seconds: float) -> None:
-    """Wait until the event is set from now on, at most so long."""
+    """Clear the event, then wait up to `seconds` for it to be set."""
     woken.clear()
     timer = asyncio.get_running_loop().call_later(seconds, woken.set)
     await woken.wait()

@@ -1,4 +1,4 @@
-"""A restored snapshot: its state goes into the database, and then takes the place of everything on every node."""
+"""Restore a snapshot: upload its state to the database, then replace the state on every node."""
 
 from pathlib import Path
 from typing import Protocol
@@ -13,15 +13,15 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 
 
 class Log(Protocol):
-    """What orders the changes of the cluster."""
+    """The part of the ordered log that a restore needs."""
 
     async def restore(self, state: Stored) -> int:
-        """Let a state count from the next index on; that index. Raises ProposalRefused or ProposalUnknown."""
+        """Commit a snapshot at the next index and return that index. Raises ProposalRefused or ProposalUnknown."""
         ...
 
 
 class Restoration:
-    """Puts states of archives into force. `folder` is where their drafts are made."""
+    """Restores the states of archives. Their drafts are staged in `folder`."""
 
     def __init__(self, folder: Path, backend: Backend, database: Database, states: States, log: Log) -> None:
         self.folder = folder
@@ -32,9 +32,9 @@ class Restoration:
         self._is_over = False
 
     async def restore(self, draft: StageDraft) -> int:
-        """Put a finished draft in the place of everything; the index at which it counts.
+        """Replace the entire state with a finished draft, and return the index at which it takes effect.
 
-        Raises ProposalRefused, and then nothing has changed, or ProposalUnknown.
+        Raises ProposalRefused if nothing was changed, or ProposalUnknown.
         """
         self._is_over = False
         complete(draft.whole, self._backend, 0, 0)
@@ -59,5 +59,5 @@ class Restoration:
             self._states.finish(state)
 
     def end(self, _reason: str) -> None:
-        """Begin nothing more."""
+        """Abort a restore in progress, unless it has already been proposed."""
         self._is_over = True

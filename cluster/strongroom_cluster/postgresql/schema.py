@@ -13,14 +13,14 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import NEWEST
 
 NAME_BYTES_MAX: Final = 56
-"""PostgreSQL cuts names after 63 bytes; `_states` follows."""
+"""PostgreSQL truncates names to 63 bytes, and the longest suffix is `_states`."""
 
 ENTRIES_MAX: Final = 64
 FETCH_BYTES_MAX: Final = 16 << 20
-"""Of one answer; the first entry comes whatever its size, which is at most that of a command."""
+"""The size limit of one fetch. The first entry is always returned, and is at most the size of a command."""
 
-# Old rows of these tables are versions of the lead, or deleted in long runs: how many there may be does not depend on
-# how many are left.
+# Dead rows come from updates of the leader row and from bulk deletes. Their number is unrelated to the table size, so
+# autovacuum uses a fixed threshold.
 _VACUUM: Final = "autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000"
 
 _TABLES: Final = f"""
@@ -40,16 +40,16 @@ INSERT INTO {{lead}} VALUES (0, '', '', clock_timestamp(), 0, NULL, gen_random_u
 
 
 class NameInvalid(ClusterError):
-    """The setting `table` cannot be the beginning of a table's name."""
+    """The `table` setting is not a valid prefix for table names."""
 
 
 def quoted(name: str) -> str:
-    """An SQL identifier."""
+    """Quote an SQL identifier."""
     return '"' + name.replace('"', '""') + '"'
 
 
 def literal(text: str) -> str:
-    """An SQL string, whatever `standard_conforming_strings` says."""
+    """Quote an SQL string literal, regardless of `standard_conforming_strings`."""
     return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'"
 
 
@@ -84,8 +84,8 @@ class Statements:
     drop_parts: str
 
 
-# A committing read: where a standby has to confirm commits, an old primary cannot answer it any more. PostgreSQL checks
-# the privilege for the function even in a branch that is not taken, so statements come with and without it.
+# A read that commits: with synchronous standbys, a deposed primary cannot complete it. PostgreSQL checks the privilege
+# for the function even in a branch that is not taken, so statements come with and without it.
 _PROOF: Final = "pg_logical_emit_message(true, 'strongroom', '')"
 _CONNECTED: Final = (
     "EXISTS (SELECT FROM pg_stat_get_activity(nullif({row}.backend, 0)) AS s WHERE {row}.backend <> 0"
@@ -108,17 +108,17 @@ _OWN_SESSION: Final = (
     " started = (SELECT s.backend_start FROM pg_stat_get_activity(pg_backend_pid()) AS s)"
 )
 _HELD: Final = "SELECT FROM {lead} WHERE term = $1"
-# Each session has a shared lock of two numbers: one for the cluster and the node's id, the other for the process.
+# Each session holds a shared advisory lock with two keys: one for the cluster and node ID, and one for the process.
 _NODE: Final = "hashtext(l.history || {})"
-# A second shared lock, of one number, has this class ("STRO") in its upper half and the newest format that the
-# session's program reads in its lower half. The first release with this storage takes none, and reads format 2.
+# A second shared lock has a single key: this class ("STRO") in the upper half, and the latest format that the session's
+# node supports in the lower half. The first release with this storage takes no such lock, and reads format 2.
 _FORMAT_CLASS: Final = 0x5354524F
 _LOCKS: Final = (
     "SELECT pid, classid::bigint, objid::bigint, objsubid FROM pg_locks WHERE locktype = 'advisory'"
     " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
 )
-# Terms grow by a random step: of two histories that part, as when a replica takes over that lacks something, none has
-# a term of the other, and a copy of one is known not to fit the other.
+# Terms increase by a random step. If histories diverge, as when a lagging replica is promoted, they share no later
+# term, so a local copy of one is detected as not matching the other.
 _NEXT_TERM: Final = "term + 1 + floor(random() * 1000000)::bigint"
 
 
@@ -147,8 +147,8 @@ _TEMPLATES: Final = Statements(
     look_and_prove=f"SELECT {_SEEN}, {_PROOF} AS proof FROM {{lead}} AS l",
     fetch=f"SELECT {_SEEN}, {_ENTRIES}",
     fetch_and_prove=f"SELECT {_SEEN}, (SELECT {_PROOF}) AS proof, {_ENTRIES}",
-    # Each known node must be connected, and no session of any node may lack the lock of the format: sealed nodes are
-    # known to nobody, but follow the log.
+    # Every known node must be connected, and every node's session must hold the format lock, because sealed nodes are
+    # not known members but still follow the log.
     raise_format=(
         f"WITH k AS ({_LOCKS}) UPDATE {{lead}} AS l SET format = $2::int WHERE term = $1 AND format < $2::int"
         " AND NOT EXISTS (SELECT FROM unnest($3::text[]) AS node WHERE NOT EXISTS"
@@ -178,8 +178,8 @@ _TEMPLATES: Final = Statements(
     newest="SELECT id, index, term, parts FROM {states} ORDER BY index DESC, term DESC LIMIT 1",
     put_part="INSERT INTO {state} VALUES ($1, $2, $3)",
     get_part="SELECT data FROM {state} WHERE id = $1 AND part = $2",
-    # It changes the lead, as an append does: the next leader waits for it, and so never deletes the parts of a state
-    # that is about to count.
+    # This updates the leader row, as an append does. The next leader therefore waits for it, and never deletes the
+    # parts of a snapshot that is about to be committed.
     keep_state=(
         "WITH held AS (UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING 1)"
         " INSERT INTO {states} SELECT $2, $3, $4, $5::int FROM held"

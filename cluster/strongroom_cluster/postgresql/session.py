@@ -1,4 +1,4 @@
-"""Sessions with the database: settings, several servers, deadlines, and what an error means."""
+"""Database sessions: their settings, timeouts and error classification."""
 
 import asyncio
 import time
@@ -14,11 +14,11 @@ _log = structlog.get_logger("strongroom.postgresql")
 
 CONNECT_SECONDS_MAX: Final = 2.0
 ANSWER_SECONDS_MAX: Final = 3.0
-"""For any statement: many times what the largest takes. Whoever waits for a standby that is gone waits as long."""
+"""The timeout of every statement, far above what the largest needs. It also bounds the wait for a lost standby."""
 MAKE_SECONDS_MAX: Final = 30.0
 
-# What the promises rest on, whatever the server or the role has as its defaults. Keepalives end the session of a node
-# that vanished; a server that does not know one of these goes without.
+# The settings that our guarantees depend on, overriding server and role defaults. Keepalives close the session of a
+# node that has vanished. A setting that the server does not know is skipped.
 _SETTINGS: Final = {
     "synchronous_commit": "on",
     "default_transaction_isolation": "read committed",
@@ -41,17 +41,17 @@ _SET: Final = (
     " JOIN unnest($1::text[], $2::text[]) AS v(name, value) ON v.name = s.name"
 )
 _DISK_FULL: Final = "53100"
-_READ_ONLY: Final = "25006"  # another server takes writes now
-# What a connection that broke in use can raise: the driver does not always know that it is over.
+_READ_ONLY: Final = "25006"  # another server is now the primary
+# The errors of a connection that breaks during use. The driver does not always mark it as closed.
 _BROKEN: Final = (asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, TimeoutError)
 
 
 class DatabaseAway(ClusterError):
-    """No answer: the connection ended, or it took too long. What was asked for may have happened."""
+    """The connection was lost or timed out. The statement may have been committed."""
 
 
 class DatabaseRefused(ClusterError):
-    """The database said no, and nothing happened. `is_full` if it has no space."""
+    """The database rejected the request, and nothing was changed. `is_full` means that it is out of disk space."""
 
     def __init__(self, reason: str, *, is_full: bool = False) -> None:
         super().__init__(reason)
@@ -63,7 +63,7 @@ class PoolerUnsupported(DatabaseRefused):
 
 
 class Session:
-    """One connection, for one task at a time. After `DatabaseAway` it is over."""
+    """One connection, used by one task at a time. It is closed after `DatabaseAway`."""
 
     def __init__(self, connection: "asyncpg.Connection[Any]", server: str) -> None:
         self.server = server
@@ -75,19 +75,19 @@ class Session:
 
     @property
     def is_open(self) -> bool:
-        """Whether anything can be asked."""
+        """Return whether the connection is open."""
         return not self._connection.is_closed()
 
     @property
     def announced_pid(self) -> int:
-        """The backend's process ID as sent at login. A pooler makes one up."""
+        """Return the backend's process ID as sent at login. A pooler sends a fake one."""
         return int(self._connection.get_server_pid())
 
     async def ask(self, query: str, *arguments: object, seconds: float = ANSWER_SECONDS_MAX) -> "list[asyncpg.Record]":
-        """The rows of an answer. Raises DatabaseAway or DatabaseRefused.
+        """Run a query and return its rows. Raises DatabaseAway or DatabaseRefused.
 
-        Nothing is ever cancelled, for then the server reports a commit as done that its standby may not have: the
-        connection is cut instead. For the same reason an answer with a warning counts as none.
+        A query is never canceled, because the server would then report a commit that its standby may not have. The
+        connection is terminated instead. For the same reason, a response with a warning raises DatabaseAway.
         """
         timer = asyncio.get_running_loop().call_later(seconds, self.end)
         try:
@@ -124,7 +124,7 @@ class Session:
             raise refusal(f"{self.server}: {str(error) or type(error).__name__}") from error
 
     def end(self) -> None:
-        """Cut the connection. Idempotent."""
+        """Terminate the connection. Idempotent."""
         self._connection.terminate()
 
     def _note(self, _connection: object, message: Any) -> None:
@@ -133,7 +133,7 @@ class Session:
 
 
 async def connect(address: Address, server: tuple[str, int], name: str) -> Session:
-    """Open a session with one server, which must take writes. Raises DatabaseAway or DatabaseRefused."""
+    """Open a session with one server, which must accept writes. Raises DatabaseAway or DatabaseRefused."""
     session = await _log_in(address, server, name, max_cached_statement_lifetime=0)
     try:
         session.schemas = (await session.ask(_SEARCH_PATH))[0][0]

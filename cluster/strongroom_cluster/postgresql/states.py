@@ -1,4 +1,4 @@
-"""Whole states in the database, in parts: what a node without a copy begins with, so that old entries can go."""
+"""Snapshots of the state, stored in the database in parts. They bootstrap new nodes and allow log compaction."""
 
 import asyncio
 import shutil
@@ -24,14 +24,14 @@ _log = structlog.get_logger("strongroom.postgresql")
 
 PART_BYTES: Final = 1 << 20
 STEP_ENTRIES: Final = 1000
-"""Deleted at once, so that no statement takes long."""
+"""Entries deleted per statement, so that no statement runs long."""
 
 _STEP_PARTS: Final = 64
 _APPLIED: Final = Struct(">QQ")
 
 
 class Stored(NamedTuple):
-    """A state in the database, of the entry `at` an index."""
+    """A snapshot in the database, as of the entry with index `at`."""
 
     id: int
     at: int
@@ -40,23 +40,23 @@ class Stored(NamedTuple):
 
 
 class States:
-    """Reads and writes states. `lead` gives the term that this node holds, 0 for none; only then it writes."""
+    """Reads and writes snapshots. `lead` returns this node's term, or 0; only the leader writes."""
 
     def __init__(self, database: Database, lead: Callable[[], int]) -> None:
         self._database = database
         self._lead = lead
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="state")
-        self._unfinished: set[int] = set()  # ids of states that this node writes: `clean` leaves their parts
+        self._unfinished: set[int] = set()  # IDs of snapshots being written, whose parts `clean` must keep
 
     async def newest(self, session: Session) -> Stored | None:
-        """The newest whole state."""
+        """Return the latest committed snapshot, or None."""
         rows = await session.ask(self._database.statements.newest)
         return Stored(*rows[0]) if rows else None
 
     async def put(self, session: Session, records: Iterator[tuple[bytes, bytes]], at: int, term: int) -> Stored:
-        """Write the parts of a state; it does not count before `keep`. Raises DatabaseAway or DatabaseRefused.
+        """Upload the parts of a snapshot, which `keep` then commits. Raises DatabaseAway or DatabaseRefused.
 
-        `clean` leaves them until `finish`.
+        The parts are protected from `clean` until `finish`.
         """
         pieces = _parts(stream(records, at, term))
         state = Stored(int.from_bytes(random_bytes(8), "big") >> 1, at, term, 0)
@@ -71,11 +71,11 @@ class States:
         return state
 
     def finish(self, state: Stored) -> None:
-        """From now on the parts of a state stay only if it counts."""
+        """Allow `clean` to delete a snapshot's parts unless the snapshot is committed."""
         self._unfinished.discard(state.id)
 
     async def keep(self, session: Session, state: Stored) -> None:
-        """Let a state count, if all its parts are there and this node still leads.
+        """Commit a snapshot if all its parts exist and this node still leads.
 
         Raises DatabaseAway or DatabaseRefused.
         """
@@ -87,9 +87,9 @@ class States:
         _log.info("state written", index=state.at, bytes_max=state.parts * PART_BYTES)
 
     async def clean(self, session: Session, at: int, entries: int, size: int) -> None:
-        """Delete what the state of the entry `at` covers, and every part of a state that does not count any more.
+        """Delete the entries that the snapshot at index `at` covers, and all obsolete snapshots and parts.
 
-        Of the log the newest entries stay: at most so many, and so many bytes.
+        The latest entries are retained, up to `entries` in number and `size` in bytes.
         """
         texts, lead = self._database.statements, self._lead()
         surplus = (await session.ask(texts.surplus, size))[0][0]
@@ -101,9 +101,9 @@ class States:
             pass
 
     async def load(self, session: Session, folder: Path, above: int) -> Path:
-        """Make a store of the newest state, in a folder of its own; the file.
+        """Download the latest snapshot into a new store in `folder`, and return the path of its data file.
 
-        Raises DatabaseAway, DatabaseRefused, or CopyForeign if there is no whole state of an entry `above` an index.
+        Raises DatabaseAway, DatabaseRefused, or CopyForeign if there is no complete snapshot after index `above`.
         """
         missed = None
         while True:
@@ -118,7 +118,7 @@ class States:
             missed = state
 
     async def _fetch(self, session: Session, state: Stored, folder: Path) -> bool:
-        """Write a state into a new folder; False if a newer one has taken its place meanwhile."""
+        """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
         draft, parser = await self._run(_begin, folder), Parser()
         try:
             for part in range(state.parts):
@@ -139,7 +139,7 @@ class States:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)
 
     def close(self) -> None:
-        """End the thread."""
+        """Shut down the worker thread."""
         self._executor.shutdown(wait=True)
 
 
@@ -155,7 +155,7 @@ def _take(parser: Parser, draft: LMDBBackend, data: bytes) -> None:
 
 
 def _parts(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """The same bytes in parts of one size."""
+    """Regroup a byte stream into parts of `PART_BYTES`."""
     gathered = bytearray()
     for piece in pieces:
         gathered += piece

@@ -1,4 +1,4 @@
-"""A node's store over a database, bundled: local copy, log, connections, group commit and barrier."""
+"""A node's store over a database: the local copy, log, peer connections, group commit and barrier."""
 
 import asyncio
 import time
@@ -29,18 +29,18 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import StorageError, StoreDamaged
 
 FOLDER = "postgresql"
-"""Of the copy, in the folder of the node: another storage's files there are left alone."""
+"""The local copy's subdirectory in the node's data directory, which leaves another storage's files untouched."""
 
 LOADING = "loading"
-"""Below it, of a state that is on its way."""
+"""The subdirectory of `FOLDER` for a snapshot that is being downloaded."""
 
 STAGED = "staged"
-"""Below it, of archives that are being restored."""
+"""The subdirectory of `FOLDER` for archives that are being restored."""
 
 
 @dataclass(frozen=True, slots=True)
 class PostgresqlSettings:
-    """The settings of a node: its id, where its cluster port listens, what others dial, and the database."""
+    """The settings of a node: its ID, the bind and advertised addresses of its cluster port, and the database."""
 
     node_id: str
     host: str
@@ -56,10 +56,10 @@ class PostgresqlSettings:
 
 
 class PostgresqlStore:
-    """What a node needs of the layers below. `open_postgresql_store` makes one.
+    """The storage of a node in a PostgreSQL cluster. Create it with `open_postgresql_store`.
 
-    Started, it follows the database, sealed or not. It may lead between `enter` and `leave`, as often as the node is
-    unsealed and sealed.
+    Once started, it follows the database even while sealed. It can lead between `enter` and `leave`, which are called
+    each time the node is unsealed and sealed.
     """
 
     def __init__(
@@ -97,26 +97,26 @@ class PostgresqlStore:
 
     @property
     def shared(self) -> LMDBBackend:
-        """The file that other processes may map."""
+        """Return the backend that other processes may map."""
         return self.backend
 
     @property
     def folder(self) -> Path:
-        """Where the copy is."""
+        """Return the directory of the local copy."""
         return self._files.folder.path
 
     @property
     def applied_index(self) -> int:
-        """Index of the last entry applied."""
+        """Return the index of the last applied entry."""
         return self.log.applied_index
 
     def moment(self) -> tuple[Moment, int, int]:
-        """The present state, which may be read on another thread, with the index and the term of its last entry."""
+        """Return a point-in-time view, readable on another thread, with the index and term of its last entry."""
         place = self._copy.place
         return self.backend.moment(), place.index, place.term
 
     async def put(self, records: Iterator[tuple[bytes, bytes]], at: int, term: int) -> None:
-        """Have the database keep a state of another storage. This node leads. Raises StorageError."""
+        """Store the state of another storage as a snapshot. This node must be the leader. Raises StorageError."""
         try:
             session = await self._database.open()
             try:
@@ -127,7 +127,7 @@ class PostgresqlStore:
             raise StorageError(f"the database did not take the state: {error}") from error
 
     async def start(self) -> None:
-        """Make the tables if there are none, and apply what the database holds. Raises StorageError."""
+        """Create the tables if they are missing, and catch up with the database. Raises StorageError."""
         try:
             await self._database.create(
                 may_create=self.settings.may_create, retries_max=self.settings.connect_retries_max
@@ -141,7 +141,7 @@ class PostgresqlStore:
         self._files.watch_memory()
 
     def connect(self, credentials: Credentials) -> None:
-        """Open the cluster port, or show another certificate there. Raises OSError if the address is taken."""
+        """Open the cluster port, or renew its certificate if it is open. Raises OSError if the address is in use."""
         if self.peering.is_open:
             self.peering.renew(credentials)
         else:
@@ -157,13 +157,13 @@ class PostgresqlStore:
             self._database.audible.set()
 
     async def leave(self) -> None:
-        """Give up the lead, let what runs finish, and answer other nodes no more. Idempotent."""
+        """Step down, let running requests finish, and disconnect from the other nodes. Idempotent."""
         await self.log.leave()
         await self.peering.close()
         await self.group.drain()
 
     async def close(self) -> None:
-        """Leave, forget all keys, release the files. Idempotent."""
+        """Step down, disconnect, wipe all keys and release the files. Idempotent."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -174,7 +174,7 @@ class PostgresqlStore:
         await self._files.close(is_clean=self.log.state is not Leadership.FAILED)
 
     async def forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> Answer:
-        """Have the active node answer. Raises ForwardRefused if surely nothing happened, else ForwardUnknown."""
+        """Forward a request to the active node. Raises ForwardRefused if it had no effect, or ForwardUnknown."""
         leader = self.log.leader
         if leader is None or leader == self.settings.node_id:
             raise ForwardRefused("no other node is known to be active")
@@ -189,12 +189,12 @@ def open_postgresql_store(
     clock: Callable[[], float] = time.time,
     answer: Handler = refuse,
 ) -> PostgresqlStore:
-    """Open a node's copy in a folder, made if it is absent; the database is reached by `start`.
+    """Open or create a node's local copy in a directory. `start` connects to the database.
 
-    `on_failure` is called once if the node must stop, `answer` answers what other nodes forward.
-    Raises StoreLocked, StoreDamaged, or NameInvalid for the name of the tables.
+    `on_failure` is called once if the node must stop. `answer` handles requests that other nodes forward. Raises
+    StoreLocked, StoreDamaged, or NameInvalid for an invalid table name.
     """
-    statements(settings.table)  # reject a bad name before the folder is locked
+    statements(settings.table)  # reject a bad name before the directory is locked
     folder = Folder(path / FOLDER)
     try:
         backend = open_backend(folder)
@@ -210,9 +210,10 @@ def open_postgresql_store(
     loading = asyncio.Lock()
 
     async def load(session: Session | None) -> None:
-        """Take the newest state; without a session it is one that this node has restored.
+        """Load the latest snapshot. `session` is None for a snapshot that this node has restored.
 
-        Who loses its lead while it loads that one begins to follow, and lacks the same state: the first to ask gets it.
+        If the node loses leadership during that load, its follower requests the same snapshot; only the first call
+        loads it.
         """
         era = copy.era
         async with loading:

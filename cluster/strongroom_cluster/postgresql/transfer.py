@@ -1,4 +1,4 @@
-"""A whole state into a database that has none, and out of one that no node leads."""
+"""Migrate the entire state into an empty database, or out of a database that has no leader."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -12,13 +12,13 @@ from strongroom_cluster.postgresql.store import PostgresqlSettings, PostgresqlSt
 from strongroom_cluster.transfer import State, TransferRefused, held
 
 LEAD_SECONDS_MAX: Final = LEASE_SECONDS + 2
-"""Longer than the lead of a node that is gone without a word."""
+"""Longer than the lease of a node that has vanished without stepping down."""
 
-_FIRST: Final = b"\x01"  # no key of the store itself comes after it
+_FIRST: Final = b"\x01"  # all internal keys sort before this one
 
 
 async def fill_database(settings: PostgresqlSettings, state: State) -> None:
-    """Put a state into the tables, which are made if there are none. Raises StorageError."""
+    """Write a state into the tables, creating them if they are missing. Raises StorageError."""
     async with leading(settings) as store:
         if store.backend.seeker()(_FIRST) or state.at <= store.applied_index:
             raise TransferRefused("the tables are in use: drop them, or choose other names with `table`")
@@ -27,7 +27,7 @@ async def fill_database(settings: PostgresqlSettings, state: State) -> None:
 
 @asynccontextmanager
 async def database_state(settings: PostgresqlSettings) -> AsyncIterator[State]:
-    """The state in the tables, while no node can lead. Raises StorageError."""
+    """Yield the state in the tables, while holding leadership so that no node can write. Raises StorageError."""
     async with leading(settings) as store:
         with held(store.backend) as state:
             yield state
@@ -35,7 +35,7 @@ async def database_state(settings: PostgresqlSettings) -> AsyncIterator[State]:
 
 @asynccontextmanager
 async def leading(settings: PostgresqlSettings) -> AsyncIterator[PostgresqlStore]:
-    """A store that leads, with a copy for the length of the block. Raises StorageError."""
+    """Yield a store that holds leadership, with a temporary local copy. Raises StorageError."""
     with TemporaryDirectory(prefix="strongroom-") as folder:
         store = open_postgresql_store(Path(folder), settings)
         try:
