@@ -96,10 +96,10 @@ def decide(
         is_stable = known.is_healthy and now - known.since >= config.stabilization_seconds
         if not peer.is_voter and peer.may_vote and is_stable:
             return Promote(peer.node_id)
-    return _dead(seen, health, config) if config.cleanup_dead_servers else None
+    return _choose_dead_peer(seen, health, config) if config.cleanup_dead_servers else None
 
 
-def _dead(peers: list[PeerStatus], health: Mapping[str, Health], config: AutopilotConfig) -> Remove | None:
+def _choose_dead_peer(peers: list[PeerStatus], health: Mapping[str, Health], config: AutopilotConfig) -> Remove | None:
     dead = [peer for peer in peers if not peer.is_leader and peer.silence_seconds > config.dead_server_seconds]
     for peer in dead:
         if not peer.is_voter:

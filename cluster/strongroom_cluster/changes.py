@@ -44,7 +44,7 @@ class Changes:
         """Track a write. Its outcome also covers all uncommitted writes that it was based on."""
         self.basis = None
         self.pending += 1
-        ticket.on_settled(lambda: self._settled(ticket))
+        ticket.on_settled(lambda: self._record_outcome(ticket))
 
     def look_over(self, newest: Ticket) -> None:
         """Record that a new transaction sees all writes up to `newest`.
@@ -77,7 +77,7 @@ class Changes:
                 raise
             raise NotActive("a write that this answer rests on was refused or lost") from error
 
-    def _settled(self, ticket: Ticket) -> None:
+    def _record_outcome(self, ticket: Ticket) -> None:
         self.pending -= 1
         if ticket.error is None:
             self.index = max(self.index, ticket.result())

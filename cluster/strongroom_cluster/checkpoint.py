@@ -105,7 +105,7 @@ class Checkpointer:
             self._due = written + max(self._bytes_min, self._backend.size_bytes() // 2)
             self._due_index = index + self._entries_min
             paths = self._journal.forget_before(index + 1)
-            self._executor.submit(_delete, paths)
+            self._executor.submit(_delete_files, paths)
 
 
 def make_checkpoint(folder: Path, snapshot: Snapshot, index: int, is_stopping: Callable[[], bool]) -> bool:
@@ -152,6 +152,6 @@ def _require_index(folder: Path, index: int) -> None:
         raise StoreDamaged(f"{folder} holds index {found} instead of {index}")
 
 
-def _delete(paths: list[Path]) -> None:
+def _delete_files(paths: list[Path]) -> None:
     for path in paths:
         path.unlink(missing_ok=True)

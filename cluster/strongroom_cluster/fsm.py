@@ -66,7 +66,7 @@ class StateMachine:
             if key is not None
         ]
         suspects = [key for key in keys if key is not None and key[:_BEGINNING_BYTES] in _BEGINNINGS]
-        touched = {_class_of(key) for key in suspects if key.startswith(_CLASS_PREFIXES)}
+        touched = {_find_generation_class(key) for key in suspects if key.startswith(_CLASS_PREFIXES)}
         for name in sorted(touched):
             counter = GENERATION_PREFIX + name
             record = self.backend.get(counter)
@@ -89,5 +89,5 @@ class StateMachine:
         self.applied_index, self.applied_term = index, term
 
 
-def _class_of(key: bytes) -> bytes:
+def _find_generation_class(key: bytes) -> bytes:
     return next(name for prefix, name in GENERATION_CLASSES.items() if key.startswith(prefix))

@@ -62,7 +62,7 @@ class GroupCommit:
         self._newest.settle(0)
         self._drained: list[Callable[[], None]] = []
         self.batches = Ring()  # writes in each command
-        log.watch(self._note_leadership)
+        log.watch(self._handle_leadership_change)
 
     @property
     def waiting(self) -> int:
@@ -106,7 +106,7 @@ class GroupCommit:
         self._newest = ticket
         self._queued_bytes += size
         if not self._is_proposed:
-            self._plan()
+            self._schedule_proposal()
         return ticket
 
     def renounce(self) -> None:
@@ -125,14 +125,14 @@ class GroupCommit:
 
     def refuse_waiting(self) -> None:
         """Reject all writes that are queued but not yet proposed, because the disk is full indefinitely."""
-        self._empty(LogFull, ProposalFull("there is no space left for writes"))
+        self._reject_queued(LogFull, ProposalFull("there is no space left for writes"))
 
-    def _note_leadership(self, state: Leadership) -> None:
+    def _handle_leadership_change(self, state: Leadership) -> None:
         """Reject queued writes on losing leadership: a write based on one term's state must not commit in another."""
         if state is not Leadership.ACTIVE:
-            self._empty(NotActive, ProposalRefused("this node is not active any more"))
+            self._reject_queued(NotActive, ProposalRefused("this node is not active any more"))
 
-    def _plan(self) -> None:
+    def _schedule_proposal(self) -> None:
         """Schedule a proposal: for the next loop iteration if the batch has its expected size, or else on a timer."""
         if self._is_scheduled:
             return
@@ -148,17 +148,17 @@ class GroupCommit:
             self._timer.cancel()
             self._timer = None
         while self._queue and not self._is_proposed:
-            batch = self._take()
+            batch = self._dequeue_batch()
             self._is_proposed = True
             self._proposed_at = self._clock()
             self.batches.observe(len(batch))
             proposed = self._log.propose(encode_write([op for waiting in batch for op in waiting.operations]))
             if proposed.done():
-                self._settle(batch, proposed)
+                self._resolve_batch(batch, proposed)
             else:
-                proposed.add_done_callback(partial(self._settled, batch))
+                proposed.add_done_callback(partial(self._handle_proposal_done, batch))
 
-    def _take(self) -> list[_Waiting]:
+    def _dequeue_batch(self) -> list[_Waiting]:
         queue = self._queue
         batch = [queue.popleft()]
         size = batch[0].size
@@ -168,12 +168,12 @@ class GroupCommit:
         self._queued_bytes -= size
         return batch
 
-    def _settled(self, batch: list[_Waiting], proposed: asyncio.Future[int]) -> None:
-        self._settle(batch, proposed)
+    def _handle_proposal_done(self, batch: list[_Waiting], proposed: asyncio.Future[int]) -> None:
+        self._resolve_batch(batch, proposed)
         if self._queue:
-            self._plan()
+            self._schedule_proposal()
 
-    def _settle(self, batch: list[_Waiting], proposed: asyncio.Future[int]) -> None:
+    def _resolve_batch(self, batch: list[_Waiting], proposed: asyncio.Future[int]) -> None:
         self._is_proposed = False
         self._expected = min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
         self._patience = min((self._clock() - self._proposed_at) * _PATIENCE, GATHER_SECONDS_MAX)
@@ -183,7 +183,7 @@ class GroupCommit:
             for waiting in batch:
                 waiting.ticket.settle(index)
         else:
-            self._refuse(batch, error)
+            self._reject_batch(batch, error)
         self._wake_drained()
 
     def _wake_drained(self) -> None:
@@ -192,31 +192,37 @@ class GroupCommit:
             for wake in drained:
                 wake()
 
-    def _refuse(self, batch: list[_Waiting], error: BaseException) -> None:
+    def _reject_batch(self, batch: list[_Waiting], error: BaseException) -> None:
         """Fail a batch and all writes queued after it, because they may depend on it."""
         is_certain = isinstance(error, ProposalRefused)
         if not is_certain and not isinstance(error, ProposalUndecided):
             self._failure = error
-        refusal = _refusal(error) if is_certain and self._log.is_active else NotActive
+        refusal = _choose_error_type(error) if is_certain and self._log.is_active else NotActive
         for waiting in batch:
-            _fail(waiting, self._reason(refusal, str(error)) if is_certain else CommitUnknown(str(error)), error)
-        self._empty(refusal, error)
+            _fail_write(
+                waiting, self._build_rejection(refusal, str(error)) if is_certain else CommitUnknown(str(error)), error
+            )
+        self._reject_queued(refusal, error)
 
-    def _empty(self, refusal: type[LogBusy | NotActive], error: BaseException) -> None:
+    def _reject_queued(self, refusal: type[LogBusy | NotActive], error: BaseException) -> None:
         while self._queue:
-            _fail(self._queue.popleft(), self._reason(refusal, "a write before this one was refused or lost"), error)
+            _fail_write(
+                self._queue.popleft(),
+                self._build_rejection(refusal, "a write before this one was refused or lost"),
+                error,
+            )
         self._queued_bytes = 0
         self._wake_drained()
 
-    def _reason(self, refusal: type[LogBusy | NotActive], reason: str) -> LogBusy | NotActive:
+    def _build_rejection(self, refusal: type[LogBusy | NotActive], reason: str) -> LogBusy | NotActive:
         """Build the error for a rejected write. LogFull states how much space is needed."""
         return refusal(self._shortage() if refusal is LogFull else reason)
 
 
-def _refusal(error: BaseException) -> type[LogBusy]:
+def _choose_error_type(error: BaseException) -> type[LogBusy]:
     return LogFull if isinstance(error, ProposalFull) else LogBusy
 
 
-def _fail(waiting: _Waiting, error: Exception, cause: BaseException) -> None:
+def _fail_write(waiting: _Waiting, error: Exception, cause: BaseException) -> None:
     error.__cause__ = cause
     waiting.ticket.fail(error)

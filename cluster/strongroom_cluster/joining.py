@@ -172,7 +172,7 @@ class Challenger:
         require_node_id(node_id)
         if not self._salts or self._salts[0].aead.sealed >= CHALLENGES_OF_SALT_MAX:
             fresh = random_bytes(_SALT_BYTES)
-            self._salts = [_Salt(fresh, AEAD(_derive(self._join_key, fresh, _CHALLENGE))), *self._salts[:1]]
+            self._salts = [_Salt(fresh, AEAD(_derive_subkey(self._join_key, fresh, _CHALLENGE))), *self._salts[:1]]
         current = self._salts[0]
         plain = codec.pack([random_bytes(_NONCE_BYTES), node_id, now + CHALLENGE_SECONDS_MAX])
         return current.salt + current.aead.seal(plain, _CHALLENGE + current.salt)
@@ -181,7 +181,7 @@ class Challenger:
         """Raise JoinRefused unless `proof` shows that `candidate` decrypted `challenge`. Replays are rejected."""
         require_node_id(candidate.node_id)
         require_address(candidate.address)
-        opened = self._opened(challenge)
+        opened = self._decrypt_own_challenge(challenge)
         if opened is None:
             raise JoinRefused("the challenge is not one of this node, or too old: ask for another")
         nonce, node_id, end = opened
@@ -202,9 +202,11 @@ class Challenger:
             [credentials.certificate, credentials.key.reveal(), credentials.trusted, encode_members(members)]
         )
         salt = random_bytes(_SALT_BYTES)
-        return salt + AEAD(_derive(self._join_key, salt, _GRANT)).seal(packed, _bound(challenge, candidate.node_id))
+        return salt + AEAD(_derive_subkey(self._join_key, salt, _GRANT)).seal(
+            packed, _build_associated_data(challenge, candidate.node_id)
+        )
 
-    def _opened(self, challenge: bytes) -> tuple[bytes, str, float] | None:
+    def _decrypt_own_challenge(self, challenge: bytes) -> tuple[bytes, str, float] | None:
         if len(challenge) > CHALLENGE_BYTES_MAX:
             return None
         salt = next((salt for salt in self._salts if challenge.startswith(salt.salt)), None)
@@ -228,7 +230,9 @@ def answer(join_key: SecretBytes, challenge: bytes, candidate: Candidate) -> byt
     if not _SALT_BYTES < len(challenge) <= CHALLENGE_BYTES_MAX:
         raise JoinFailed("the challenge has a wrong size")
     try:
-        nonce, node_id, _ = _read_challenge(AEAD(_derive(join_key, challenge[:_SALT_BYTES], _CHALLENGE)), challenge)
+        nonce, node_id, _ = _read_challenge(
+            AEAD(_derive_subkey(join_key, challenge[:_SALT_BYTES], _CHALLENGE)), challenge
+        )
     except FrameInvalid:
         raise JoinFailed("the challenge was made by a cluster with another seal") from None
     if node_id != candidate.node_id:
@@ -240,9 +244,9 @@ def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate
     """Decrypt the active node's grant. Raises JoinFailed."""
     if not _SALT_BYTES < len(sealed) <= GRANT_BYTES_MAX:
         raise JoinFailed("the active node's grant has a wrong size")
-    cipher = AEAD(_derive(join_key, sealed[:_SALT_BYTES], _GRANT))
+    cipher = AEAD(_derive_subkey(join_key, sealed[:_SALT_BYTES], _GRANT))
     try:
-        match codec.unpack(cipher.open(sealed, _bound(challenge, candidate.node_id), _SALT_BYTES)):
+        match codec.unpack(cipher.open(sealed, _build_associated_data(challenge, candidate.node_id), _SALT_BYTES)):
             case [bytes(certificate), bytes(key), bytes(trusted), bytes(members), *_]:
                 return Grant(Credentials(certificate, SecretBytes(key), trusted), decode_members(members))
             case _:
@@ -259,7 +263,7 @@ def derive_join_key(root_key: bytes) -> SecretBytes:
     return SecretBytes(HKDF(hashes.SHA256(), _KEY_BYTES, None, _JOIN_KEY).derive(root_key))
 
 
-def _derive(join_key: SecretBytes, salt: bytes, purpose: bytes) -> bytes:
+def _derive_subkey(join_key: SecretBytes, salt: bytes, purpose: bytes) -> bytes:
     if len(join_key) != _KEY_BYTES:
         raise JoinRefused("this node is sealed")
     return HKDF(hashes.SHA256(), _KEY_BYTES, salt, purpose).derive(join_key.reveal())
@@ -276,6 +280,6 @@ def _proof(nonce: bytes, candidate: Candidate) -> bytes:
     return hmac.digest(nonce, said, "sha256")
 
 
-def _bound(challenge: bytes, node_id: str) -> bytes:
+def _build_associated_data(challenge: bytes, node_id: str) -> bytes:
     """Build the associated data that binds a grant to its challenge and node."""
     return codec.pack([_GRANT, challenge, node_id])

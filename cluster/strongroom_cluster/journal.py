@@ -135,9 +135,9 @@ class FileJournal:
         self.last_index = 0
         self._durable = 0
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._recover(trusted_index)
+        self._recover_segments(trusted_index)
         if rewrite and self._segments:
-            self._rewrite(self._segments[-1])
+            self._rewrite_segment(self._segments[-1])
         if create and not self._segments:
             self._begin_segment(1, 0)
         self.written_bytes = self.size_bytes
@@ -174,7 +174,7 @@ class FileJournal:
             write_whole(self._file, data, segment.end)
         except OSError as error:
             if is_full(error):
-                self._take_back(segment)
+                self._roll_back_write(segment)
                 raise JournalFull(f"no space to write to {segment.path}") from error
             raise
         self._fdatasync(self._file)
@@ -184,7 +184,7 @@ class FileJournal:
         self._buffered = 0
         self._durable = self.last_index
 
-    def _take_back(self, segment: Segment) -> None:
+    def _roll_back_write(self, segment: Segment) -> None:
         """Discard buffered entries and truncate a partial write. Some file systems run out of space only on write.
 
         A failed sync would be fatal, but a failed write is recoverable. The segment accepts no further entries.
@@ -211,7 +211,7 @@ class FileJournal:
             header = record.decode_header(buffer, at)
             data = None if header is None else record.data_of(buffer, at, header)
             if header is None or data is None or header.index != index:
-                raise self._damage(segment.path, at, index, "is damaged")
+                raise self._build_damage_error(segment.path, at, index, "is damaged")
             if index > after:
                 yield Entry(index, header.term, data)
             at += header.record_bytes
@@ -239,13 +239,13 @@ class FileJournal:
             self._segments.pop().path.unlink()
             sync_folder(self._folder)
         segment = self._segments[-1]
-        segment.end = self._offset_after(segment, index)
+        segment.end = self._find_offset_after(segment, index)
         segment.size = cut_tail(segment.path, segment.end, segment.size)
         self.last_index = index
         self._durable = min(self._durable, index)
         self._file = os.open(segment.path, os.O_RDWR | os.O_CLOEXEC)
 
-    def _offset_after(self, segment: Segment, index: int) -> int:
+    def _find_offset_after(self, segment: Segment, index: int) -> int:
         """Return the offset of the entry after `index`, or the end of the written data."""
         buffer = segment.path.read_bytes()
         at = HEAD_BYTES
@@ -325,7 +325,7 @@ class FileJournal:
 
     # Recovery
 
-    def _recover(self, trusted_index: int) -> None:
+    def _recover_segments(self, trusted_index: int) -> None:
         for draft in self._folder.glob("*.new"):
             draft.unlink()
         paths = sorted(self._folder.glob("*.log"))
@@ -364,25 +364,25 @@ class FileJournal:
             if state is not record.State.GOOD or header is None:
                 break
             if header.index != self.last_index + 1:
-                raise self._damage(path, at, self.last_index + 1, f"holds index {header.index}")
+                raise self._build_damage_error(path, at, self.last_index + 1, f"holds index {header.index}")
             self.last_index = header.index
             at += header.record_bytes
         if state is record.State.DAMAGED or (state is record.State.TORN and not is_last):
-            raise self._damage(path, at, self.last_index + 1, "is damaged")
+            raise self._build_damage_error(path, at, self.last_index + 1, "is damaged")
         witness = record.find_witness(buffer, at, self.last_index + 1)
         if witness is not None:
             what = f"is damaged (a good record with index {witness[1].index} follows at {witness[0]})"
-            raise self._damage(path, at, self.last_index + 1, what)
+            raise self._build_damage_error(path, at, self.last_index + 1, what)
         size = len(buffer)
         if len(buffer.rstrip(b"\x00")) > at:
             size = cut_tail(path, at, size)
             _log.warning("journal tail cut off", file=str(path), offset=at, last_index=self.last_index)
         self._segments.append(Segment(path, first, at, size))
 
-    def _damage(self, path: Path, at: int, index: int, what: str) -> JournalDamaged:
+    def _build_damage_error(self, path: Path, at: int, index: int, what: str) -> JournalDamaged:
         return JournalDamaged(f"{path}: the record at offset {at}, index {index}, {what}: {ADVICE}")
 
-    def _rewrite(self, segment: Segment) -> None:
+    def _rewrite_segment(self, segment: Segment) -> None:
         data = os.pread(self._file, segment.end, 0)
         os.pwrite(self._file, data, 0)
         self._fdatasync(self._file)

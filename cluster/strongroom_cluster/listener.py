@@ -101,11 +101,11 @@ class ClusterListener:
             return
         under_way[address[0]] += 1
         newcomer = _Newcomer(self, who)
-        answering = self._own(self._answer(newcomer, call))
+        answering = self._own(self._perform_handshake(newcomer, call))
         # Clean up in a callback, because the task may be canceled before it starts.
         answering.add_done_callback(lambda _: self._answered(newcomer, call, address[0]))
 
-    async def _answer(self, newcomer: "_Newcomer", call: socket.socket) -> None:
+    async def _perform_handshake(self, newcomer: "_Newcomer", call: socket.socket) -> None:
         """Perform the TLS handshake with an unauthenticated client."""
         try:
             async with asyncio.timeout(self._handshake_seconds_max):

@@ -123,50 +123,50 @@ class LocalLog:
         """Append and sync all waiting proposals."""
         batch, self._waiting = self._waiting, []
         try:
-            batch = self._append(batch)
+            batch = self._append_batch(batch)
             if not self.pace.is_slow:
-                self._note(_timed(self._journal.sync))
+                self._record_sync_duration(_timed(self._journal.sync))
                 self._finish(batch)
                 return
         except JournalFull as error:
-            self._finish(self._fitting(batch, error))
+            self._finish(self._reject_unwritten(batch, error))
             return
         except (OSError, ValueError) as error:
-            self._fail(batch, error)
+            self._fail_log(batch, error)
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
         self._syncing = asyncio.get_running_loop().run_in_executor(self._executor, _timed, self._journal.sync)
-        self._syncing.add_done_callback(partial(self._synced, batch))
+        self._syncing.add_done_callback(partial(self._handle_sync_done, batch))
 
-    def _append(self, batch: list[_Proposal]) -> list[_Proposal]:
+    def _append_batch(self, batch: list[_Proposal]) -> list[_Proposal]:
         """Append proposals to the journal and return those that fit."""
         for proposal in batch:
             try:
                 self._journal.append(proposal.at, TERM, proposal.command)
             except JournalFull as error:
-                return self._fitting(batch, error)
+                return self._reject_unwritten(batch, error)
         return batch
 
-    def _fitting(self, batch: list[_Proposal], error: JournalFull | StoreFull) -> list[_Proposal]:
+    def _reject_unwritten(self, batch: list[_Proposal], error: JournalFull | StoreFull) -> list[_Proposal]:
         """Reject the proposals that are not in the journal, and return the rest. A full disk is not fatal."""
         _log.error("write refused, the disk is full", error=str(error))
         last = self._journal.last_index  # the journal may also have discarded appended entries
         self._next_index = last + 1
         waiting, self._waiting = self._waiting, []
-        self._refuse([other for other in (*batch, *waiting) if other.at > last], str(error), ProposalFull)
+        self._reject_proposals([other for other in (*batch, *waiting) if other.at > last], str(error), ProposalFull)
         return [other for other in batch if other.at <= last]
 
-    def _synced(self, batch: list[_Proposal], syncing: asyncio.Future[float]) -> None:
+    def _handle_sync_done(self, batch: list[_Proposal], syncing: asyncio.Future[float]) -> None:
         self._syncing = None
         error = syncing.exception()
         if isinstance(error, JournalFull):
-            batch = self._fitting(batch, error)
+            batch = self._reject_unwritten(batch, error)
         elif error is not None:
-            self._fail(batch, error)
+            self._fail_log(batch, error)
             return
         else:
-            self._note(syncing.result())
+            self._record_sync_duration(syncing.result())
         self._finish(batch)
         if self._waiting and self._state is Leadership.ACTIVE:
             self._round()
@@ -177,44 +177,44 @@ class LocalLog:
             try:
                 self._machine.apply(proposal.at, TERM, proposal.command)
             except StoreFull as error:
-                self._forget(batch[done:], error)
+                self._roll_back_batch(batch[done:], error)
                 return
             except Exception as error:  # noqa: BLE001  -- whatever it was, the store and the log differ now
-                self._fail(batch[done:], error)
+                self._fail_log(batch[done:], error)
                 return
             if not proposal.acknowledged.done():
                 proposal.acknowledged.set_result(proposal.at)
         for listener in self._on_applied:
             listener(self._machine.applied_index)
 
-    def _forget(self, batch: list[_Proposal], error: StoreFull) -> None:
+    def _roll_back_batch(self, batch: list[_Proposal], error: StoreFull) -> None:
         """Remove the entries that the store has no space for from the journal. They were never acknowledged."""
         try:
             self._journal.truncate_after(self._machine.applied_index)
         except OSError as failure:
-            self._fail(batch, failure)
+            self._fail_log(batch, failure)
         else:
-            self._fitting(batch, error)
+            self._reject_unwritten(batch, error)
 
-    def _fail(self, batch: list[_Proposal], error: BaseException) -> None:
+    def _fail_log(self, batch: list[_Proposal], error: BaseException) -> None:
         """Stop permanently. It is unknown whether the batch reached the disk."""
         waiting, self._waiting = self._waiting, []
         self._change(Leadership.FAILED)
         for proposal in batch:
             if not proposal.acknowledged.done():
                 proposal.acknowledged.set_exception(ProposalUnknown("the log failed while writing"))
-        self._refuse(waiting, "the log failed before writing")
+        self._reject_proposals(waiting, "the log failed before writing")
         _log.error("log failed", error=str(error), applied_index=self._machine.applied_index)
         self._on_failure(error)
 
-    def _refuse(
+    def _reject_proposals(
         self, proposals: list[_Proposal], reason: str, refusal: type[ProposalRefused] = ProposalRefused
     ) -> None:
         for proposal in proposals:
             if not proposal.acknowledged.done():
                 proposal.acknowledged.set_exception(refusal(reason))
 
-    def _note(self, seconds: float) -> None:
+    def _record_sync_duration(self, seconds: float) -> None:
         self.pace.note(seconds)
         if seconds > _SLOW_SYNC_SECONDS:
             _log.warning("disk sync is slow", seconds=round(seconds, 3))

@@ -50,14 +50,14 @@ class MirrorLog:
     async def read_index(self) -> int:
         """Catch up with all acknowledged writes. Raises ProposalRefused if the writer cannot prove freshness."""
         if self._standing() != self.era or self.era < 0:
-            await self._confirm()
+            await self._confirm_era()
         self.look()
         return self._machine.applied_index
 
     def confirm(self, term: int) -> None:
         """Do nothing, because this process never leads."""
 
-    async def _confirm(self) -> None:
+    async def _confirm_era(self) -> None:
         """Confirm freshness with the writer. A reopened file needs the same era before and after it was opened."""
         found = await self._ask()
         if found == self.era:

@@ -63,7 +63,7 @@ class Peering:
     def open(self, receiver: Receiver | None, credentials: Credentials) -> None:
         """Start listening and dialing. `receiver` gets consensus messages. Raises OSError if the port is in use."""
         self._credentials = credentials
-        self._incoming = ForwardReceiver(self._handle, self._is_member, self.refusals)
+        self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.refusals)
         protocols: dict[str, MakeLink] = dict.fromkeys(FORWARDING, self._incoming.make_link)
         if self._transport is not None:
             protocols |= dict.fromkeys(CONSENSUS, self._transport.make_link)
@@ -98,11 +98,11 @@ class Peering:
         if self._outgoing is None:
             return
         if before not in {"", peer}:
-            asyncio.get_running_loop().call_later(ABANDON_SECONDS, self._abandon, before)
+            asyncio.get_running_loop().call_later(ABANDON_SECONDS, self._abandon_peer, before)
         if peer:
             self._outgoing.prepare(peer, address)
 
-    def _abandon(self, peer: str) -> None:
+    def _abandon_peer(self, peer: str) -> None:
         if peer != self._active and self._outgoing is not None:
             self._outgoing.abandon(peer)
 
@@ -142,7 +142,7 @@ class Peering:
         else:
             self._audible.set()
 
-    async def _handle(self, request: Forwarded) -> Answer:
+    async def _handle_forwarded(self, request: Forwarded) -> Answer:
         await self._audible.wait()
         try:
             response = await self._handler(request)

@@ -103,7 +103,7 @@ class Folder:
         has_live = (self.live / DATA_FILE).exists()
         source = choose(marker, boot_id(), newest, has_live=has_live, journal_first=first)
         if source is not Source.LIVE:
-            self._rebuild(None if newest is None else checkpoints(self.path)[newest])
+            self._rebuild_live_store(None if newest is None else checkpoints(self.path)[newest])
         return source, marker is not None and marker.is_clean
 
     def marker(self) -> Marker | None:
@@ -129,7 +129,7 @@ class Folder:
             os.close(self._lock)
             self._lock = -1
 
-    def _rebuild(self, checkpoint: Path | None) -> None:
+    def _rebuild_live_store(self, checkpoint: Path | None) -> None:
         shutil.rmtree(self.live, ignore_errors=True)
         self.live.mkdir(mode=0o700)
         if checkpoint is not None:

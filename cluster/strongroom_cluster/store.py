@@ -28,7 +28,7 @@ _log = structlog.get_logger("strongroom.store")
 _SHORTAGE: Final = f"{SEGMENT_BYTES >> 20} MiB must be free, for that is how the log grows"
 
 
-def _ignore(_error: BaseException) -> None:
+def _ignore_failure(_error: BaseException) -> None:
     pass
 
 
@@ -120,7 +120,7 @@ class Store:
 def open_store(
     path: Path | None,
     *,
-    on_failure: Callable[[BaseException], None] = _ignore,
+    on_failure: Callable[[BaseException], None] = _ignore_failure,
     clock: Callable[[], float] = time.time,
     checkpoint_bytes_min: int = JOURNAL_BYTES_MIN,
 ) -> Store:

@@ -66,7 +66,7 @@ def fill_folder(path: Path, state: State, own: Sequence[Change] = ()) -> None:
         live, checkpoint = draft / "store", draft / f"{PREFIX}{state.at:020d}"
         for made in (live, checkpoint):
             made.mkdir(mode=0o700, parents=True)
-        _fill(live, state, own)
+        _write_store(live, state, own)
         copy_file(live / DATA_FILE, checkpoint / DATA_FILE)
         journal = FileJournal(draft / "journal", create=True)
         journal.reset(state.at)
@@ -85,7 +85,7 @@ def fill_folder(path: Path, state: State, own: Sequence[Change] = ()) -> None:
 _EMPTY: Final = frozenset({"lock", "node-id", "lost+found"})
 
 
-def _fill(folder: Path, state: State, own: Sequence[Change]) -> None:
+def _write_store(folder: Path, state: State, own: Sequence[Change]) -> None:
     store = LMDBBackend(folder)
     try:
         records = state.records()

@@ -159,7 +159,7 @@ class SumsSeal:
 
     def __init__(self, root_key: bytes) -> None:
         self._salt = random_bytes(_SALT_BYTES)
-        self._key = _derive(root_key, self._salt)
+        self._key = _derive_mac_key(root_key, self._salt)
 
     def seal(self, sums: bytes) -> bytes:
         """Return the content of `SHA256SUMS.sealed`."""
@@ -175,9 +175,9 @@ def is_sealed_by(root_key: bytes, sums: bytes, sealed: bytes) -> bool:
     salt = sealed[1 : 1 + _SALT_BYTES]
     if sealed[:1] != _SEAL_VERSION or len(sealed) != 1 + _SALT_BYTES + _MAC_BYTES:
         return False
-    return hmac.compare_digest(hmac.digest(_derive(root_key, salt), sums, "sha256"), sealed[1 + _SALT_BYTES :])
+    return hmac.compare_digest(hmac.digest(_derive_mac_key(root_key, salt), sums, "sha256"), sealed[1 + _SALT_BYTES :])
 
 
-def _derive(root_key: bytes, salt: bytes) -> bytes:
+def _derive_mac_key(root_key: bytes, salt: bytes) -> bytes:
     """Derive the MAC key with HKDF (RFC 5869)."""
     return HKDF(hashes.SHA256(), _MAC_BYTES, salt, _PURPOSE).derive(root_key)

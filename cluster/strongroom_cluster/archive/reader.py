@@ -48,10 +48,10 @@ class ArchiveReader:
             data = self._inflate.unconsumed_tail
             if self._inflate.unused_data:
                 raise ArchiveInvalid("something follows the end of the snapshot")
-            self._take_plain(plain)
+            self._process_decompressed(plain)
             is_filled = len(plain) == _INFLATED_BYTES
 
-    def _take_plain(self, plain: bytes) -> None:
+    def _process_decompressed(self, plain: bytes) -> None:
         for name, piece in self._tar.take(plain):
             digest = self._digests.get(name)
             if digest is not None:

@@ -109,18 +109,18 @@ class TarReader:
 def _read_header(block: bytes) -> tuple[str, int]:
     """Return the name and size of a regular file. Raises ArchiveInvalid for any other entry."""
     counted = sum(block[: _SUM.start]) + sum(block[_SUM.stop :]) + 8 * ord(" ")
-    if _octal(block[_SUM]) != counted:
+    if _parse_octal(block[_SUM]) != counted:
         raise ArchiveInvalid(_DAMAGED)
     name, _, rest = block[_NAME].partition(b"\x00")
     is_plain = block[_MAGIC] == b"ustar" and block[_TYPE] in _REGULAR
     if not is_plain or any(rest) or any(block[_LINK]) or any(block[_PREFIX]) or not name.isascii():
         raise ArchiveInvalid("this is no snapshot: it holds something else than regular files")
     field = block[_SIZE]
-    size = int.from_bytes(field[1:], "big") if field[0] == _BASE_256 else _octal(field)
+    size = int.from_bytes(field[1:], "big") if field[0] == _BASE_256 else _parse_octal(field)
     return name.decode("ascii"), size
 
 
-def _octal(field: bytes) -> int:
+def _parse_octal(field: bytes) -> int:
     digits = field.strip(b" \x00")
     if not _DIGITS.fullmatch(digits):
         raise ArchiveInvalid(_DAMAGED)

@@ -84,7 +84,7 @@ def unpack(
     require_space(draft.folder, file.stat().st_size)
     parser = Parser()
     limit = draft.free_bytes() - SPARE_BYTES
-    reader = ArchiveReader(lambda data: _take(parser, draft, present, data), max(limit, 0))
+    reader = ArchiveReader(lambda data: _stage_records(parser, draft, present, data), max(limit, 0))
     try:
         with file.open("rb") as opened:
             while data := opened.read(_CHUNK_BYTES):
@@ -98,14 +98,14 @@ def unpack(
         raise ArchiveInvalid("some nodes are of an older version than the snapshot: upgrade all of them first")
     if not parser.is_whole or (parser.index, parser.term) != (contents.index, contents.term):
         raise ArchiveInvalid(f"{form.STATE} is cut short, or of another moment than {form.META} says")
-    keyring = _keyring(draft.store.get, present.root_key)
+    keyring = _decrypt_keyring(draft.store.get, present.root_key)
     if keyring is None and not is_forced:
         raise ForeignKeys("the snapshot was made under other keys")
     if not is_forced and not form.is_sealed_by(present.root_key, contents.sums, contents.sealed):
         raise ArchiveInvalid("the snapshot was changed by somebody without its keys: the seal of its sums is wrong")
     judge(draft.store.get)
     if keyring is not None:
-        _carry(draft, keyring, present)
+        _add_carried_records(draft, keyring, present)
     draft.finish()
     return Unpacked(contents, keyring is not None)
 
@@ -115,7 +115,7 @@ _COUNTERS: Final = frozenset(GENERATION_PREFIX + name for name in GENERATION_CLA
 _COUNT_MAX: Final = 1 << 62
 
 
-def _take(parser: Parser, draft: StageDraft, present: Present, data: bytes) -> None:
+def _stage_records(parser: Parser, draft: StageDraft, present: Present, data: bytes) -> None:
     """Validate and stage the records that `data` completes."""
     kept = []
     for key, record in parser.take(data):
@@ -138,7 +138,7 @@ def _take(parser: Parser, draft: StageDraft, present: Present, data: bytes) -> N
         draft.append(kept)
 
 
-def _keyring(get: Get, root_key: bytes) -> Keyring | None:
+def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
     """Return the archive's keyring, or None if the root key does not decrypt it. Raises ArchiveInvalid."""
     record = get(KEYRING_KEY)
     if record is None or record[FLAGS_AT] != FLAGS_ROOT:
@@ -151,7 +151,7 @@ def _keyring(get: Get, root_key: bytes) -> Keyring | None:
         raise ArchiveInvalid(f"the keyring in the snapshot cannot be used: {error}") from error
 
 
-def _carry(draft: StageDraft, keyring: Keyring, present: Present) -> None:
+def _add_carried_records(draft: StageDraft, keyring: Keyring, present: Present) -> None:
     """Add the carried records to the draft, encrypted with the archive's active key."""
     active = keyring.active
     cipher = AEAD(active.key.reveal(), active.encryptions)

@@ -55,10 +55,10 @@ class Archive:
     def pieces(self) -> Iterator[bytes]:
         """Yield the gzipped tar in chunks. Raises StoreDamaged if the view of the store is closed early."""
         yield _HEAD
-        for _ in self._measure():
+        for _ in self._measure_state():
             yield _NOTHING
         self.state_bytes = self._meter.total()
-        packer = zlib.compressobj(self._level(), zlib.DEFLATED, _RAW)
+        packer = zlib.compressobj(self._choose_compression_level(), zlib.DEFLATED, _RAW)
         ready = bytearray()
         crc = size = 0
         for part in self._parts():
@@ -69,11 +69,11 @@ class Archive:
                 ready.clear()
         yield bytes(ready) + packer.flush() + _TAIL.pack(crc, size & 0xFFFFFFFF)
 
-    def _level(self) -> int:
+    def _choose_compression_level(self) -> int:
         records = sum(count.records for count in self._counts.values())
         return zlib.Z_BEST_SPEED if self.state_bytes < records * _MEAN_BYTES_COMPRESSED else zlib.Z_NO_COMPRESSION
 
-    def _measure(self) -> Iterator[None]:
+    def _measure_state(self) -> Iterator[None]:
         """Count all records and their sizes, yielding periodically."""
         meter = self._meter
         add = meter.add
@@ -82,16 +82,16 @@ class Archive:
         for key, record in self._records():
             add(key, record)
             if not key.startswith(prefix):
-                self._count(prefix, records, size)
+                self._add_prefix_totals(prefix, records, size)
                 prefix, records, size = key.partition(b"/")[0], 0, 0
             records += 1
             size += len(key) + len(record)
             if meter.size - reported > _MEASURED_BYTES:
                 reported = meter.size
                 yield
-        self._count(prefix, records, size)
+        self._add_prefix_totals(prefix, records, size)
 
-    def _count(self, prefix: bytes, records: int, size: int) -> None:
+    def _add_prefix_totals(self, prefix: bytes, records: int, size: int) -> None:
         """Add a run of records to the totals of their prefix."""
         if prefix == RESERVED:
             return

@@ -111,7 +111,7 @@ class Link(asyncio.Protocol):
             else:
                 self.peer, self.reads = peer_of(transport.get_extra_info("ssl_object"), PROTOCOLS)
         except CertificateInvalid as error:
-            self._refuse(str(error))
+            self._reject_peer(str(error))
             return
         if handle is not None and not is_inside:
             handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -129,7 +129,7 @@ class Link(asyncio.Protocol):
             while len(buffer) - at >= LENGTH_BYTES and not self._is_ended:
                 size = int.from_bytes(buffer[at : at + LENGTH_BYTES], "big")
                 if size > FRAME_BYTES_MAX:
-                    self._refuse("a frame is too large")
+                    self._reject_peer("a frame is too large")
                     break
                 end = at + LENGTH_BYTES + size
                 if len(buffer) < end:
@@ -143,7 +143,7 @@ class Link(asyncio.Protocol):
                 at = end
                 self.received(frame)
         except FrameInvalid as error:
-            self._refuse(str(error))
+            self._reject_peer(str(error))
         if self._is_ended:
             buffer.clear()
         else:
@@ -176,6 +176,6 @@ class Link(asyncio.Protocol):
         self.is_writable = True
         self.closed()
 
-    def _refuse(self, reason: str) -> None:
+    def _reject_peer(self, reason: str) -> None:
         self.refused(reason)
         self.end()

@@ -174,7 +174,7 @@ class _AnsweringLink(Link):
         """Start or cancel a request."""
         match frame:
             case Ask():
-                self._take(frame)
+                self._start_request(frame)
             case Cancel(number):
                 task = self._running.get(number)
                 if task is not None:
@@ -182,7 +182,7 @@ class _AnsweringLink(Link):
             case _:
                 raise FrameInvalid("only answers are sent this way")
 
-    def _take(self, ask: Ask) -> None:
+    def _start_request(self, ask: Ask) -> None:
         if ask.number <= self._last:
             raise FrameInvalid("a request came twice")
         owner = self._owner
@@ -194,15 +194,15 @@ class _AnsweringLink(Link):
         elif not owner.begin(len(ask.payload)):
             self.say(Refuse(ask.number, "the active node is busy"))
         else:
-            task = owner.own(self._answer(ask))
+            task = owner.own(self._handle_request(ask))
             self._running[ask.number] = task
-            task.add_done_callback(lambda _: self._ended(ask.number, len(ask.payload)))
+            task.add_done_callback(lambda _: self._finish_request(ask.number, len(ask.payload)))
 
-    def _ended(self, number: int, size: int) -> None:
+    def _finish_request(self, number: int, size: int) -> None:
         self._running.pop(number, None)
         self._owner.done(size)
 
-    async def _answer(self, ask: Ask) -> None:
+    async def _handle_request(self, ask: Ask) -> None:
         patience = min(ask.patience_ms / 1000, PATIENCE_SECONDS_MAX)
         try:
             async with asyncio.timeout(patience):

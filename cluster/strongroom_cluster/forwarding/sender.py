@@ -62,7 +62,7 @@ class ForwardSender:
 
     def prepare(self, peer: str, address: str) -> None:
         """Connect to a newly known active node ahead of the first request."""
-        if not self._is_closed and self._usable((peer, address)) is None:
+        if not self._is_closed and self._find_usable_link((peer, address)) is None:
             self._dial((peer, address))
 
     async def forward(
@@ -79,7 +79,7 @@ class ForwardSender:
             async with asyncio.timeout(patience_seconds):
                 await self._flight.enter(len(payload))
                 try:
-                    ready = await self._connected((peer, address))
+                    ready = await self._acquire_link((peer, address))
                     left = patience_seconds - (asyncio.get_running_loop().time() - begun)
                     asked = ready.ask(header, payload, max(1, int(left * 1000)))
                     link = ready
@@ -114,11 +114,11 @@ class ForwardSender:
 
     # Connecting
 
-    async def _connected(self, target: tuple[str, str]) -> "_AskingLink":
+    async def _acquire_link(self, target: tuple[str, str]) -> "_AskingLink":
         """Return a writable link to the target, dialing if necessary. Raises ForwardRefused."""
         if self._is_closed:
             raise ForwardRefused("this node stops")
-        link = self._usable(target)
+        link = self._find_usable_link(target)
         if link is None:
             dial = self._dial(target)
             self._wanted.append(target)
@@ -134,7 +134,7 @@ class ForwardSender:
         await link.until_writable()
         return link
 
-    def _usable(self, target: tuple[str, str]) -> "_AskingLink | None":
+    def _find_usable_link(self, target: tuple[str, str]) -> "_AskingLink | None":
         link = self._links.get(target)
         return link if link is not None and link.is_usable else None
 
@@ -142,10 +142,10 @@ class ForwardSender:
         dial = self._dials.get(target)
         if dial is None:
             dial = self._dials[target] = asyncio.get_running_loop().create_task(self._open_link(target))
-            dial.add_done_callback(lambda done: self._dialed(target, done))
+            dial.add_done_callback(lambda done: self._finish_dial(target, done))
         return dial
 
-    def _dialed(self, target: tuple[str, str], dial: asyncio.Task["_AskingLink"]) -> None:
+    def _finish_dial(self, target: tuple[str, str], dial: asyncio.Task["_AskingLink"]) -> None:
         self._dials.pop(target, None)
         if dial.cancelled():
             return
@@ -274,7 +274,7 @@ class _AskingLink(Link):
         self._welcome.set()
         self._writable.set()
         self._owner.closed(self)
-        self._fail(0, ForwardUnknown("the connection to the active node was lost"))
+        self._fail_requests_above(0, ForwardUnknown("the connection to the active node was lost"))
 
     def unwritable(self) -> None:
         """Block new requests until the peer reads again."""
@@ -293,19 +293,21 @@ class _AskingLink(Link):
                 self._welcome.set()
             case Leave(last_taken):
                 self._is_retired = True
-                self._fail(last_taken, ForwardRefused("the active node stops and did not begin this request"))
+                self._fail_requests_above(
+                    last_taken, ForwardRefused("the active node stops and did not begin this request")
+                )
                 if not self._asked:
                     self.finish()
             case Reply(number, header, payload):
-                self._settle(number, Answer(header, payload))
+                self._resolve_request(number, Answer(header, payload))
             case Refuse(number, reason):
-                self._settle(number, ForwardRefused(reason))
+                self._resolve_request(number, ForwardRefused(reason))
             case Lose(number, reason):
-                self._settle(number, ForwardUnknown(reason))
+                self._resolve_request(number, ForwardUnknown(reason))
             case _:
                 raise FrameInvalid("only requests are sent this way")
 
-    def _settle(self, number: int, outcome: Answer | ForwardRefused | ForwardUnknown) -> None:
+    def _resolve_request(self, number: int, outcome: Answer | ForwardRefused | ForwardUnknown) -> None:
         if not 0 < number <= self._last:
             raise FrameInvalid("an answer to nothing that was asked")
         waiting = self._asked.pop(number, None)
@@ -316,7 +318,7 @@ class _AskingLink(Link):
         else:
             waiting.set_exception(outcome)
 
-    def _fail(self, above: int, error: Exception) -> None:
+    def _fail_requests_above(self, above: int, error: Exception) -> None:
         for number in [number for number in self._asked if number > above]:
             waiting = self._asked.pop(number)
             if not waiting.done():
@@ -351,10 +353,10 @@ class _Flight:
                     self.leave(size)
                 else:
                     self._waiting.remove((turn, size))
-                    self._admit()
+                    self._admit_waiters()
                 raise
         else:
-            self._count(size)
+            self._reserve_capacity(size)
 
     async def until_empty(self, seconds: float) -> None:
         """Wait up to `seconds` until no request is in flight."""
@@ -368,7 +370,7 @@ class _Flight:
     def _has_room(self, size: int) -> bool:
         return self.count == 0 or (self.count < FLIGHT_MAX and self._bytes + size <= FLIGHT_BYTES_MAX)
 
-    def _count(self, size: int) -> None:
+    def _reserve_capacity(self, size: int) -> None:
         self.count += 1
         self._bytes += size
 
@@ -376,16 +378,16 @@ class _Flight:
         """Release the capacity of a finished request."""
         self.count -= 1
         self._bytes -= size
-        self._admit()
+        self._admit_waiters()
         if not self.count and self._emptied:
             emptied, self._emptied = self._emptied, []
             for waiting in emptied:
                 if not waiting.done():
                     waiting.set_result(None)
 
-    def _admit(self) -> None:
+    def _admit_waiters(self) -> None:
         while self._waiting and (self._waiting[0][0].done() or self._has_room(self._waiting[0][1])):
             turn, size = self._waiting.popleft()
             if not turn.done():
-                self._count(size)
+                self._reserve_capacity(size)
                 turn.set_result(None)

@@ -89,27 +89,27 @@ class Appends:
         try:
             while self._lead.term and not (self._is_stopping and not self._waiting):
                 if self._waiting:
-                    await self._append()
+                    await self._append_batch()
                 else:
-                    await self._pause()
+                    await self._wait_or_renew()
         finally:
             flight, waiting = self._flight, self._waiting
             self._flight, self._waiting = [], []
-            _refuse(flight, ProposalUndecided("this node failed while a command was under way"))
-            _refuse(waiting, ProposalRefused("this node is not active any more"))
+            _fail_proposals(flight, ProposalUndecided("this node failed while a command was under way"))
+            _fail_proposals(waiting, ProposalRefused("this node is not active any more"))
 
-    async def _pause(self) -> None:
+    async def _wait_or_renew(self) -> None:
         """Wait for a proposal, and renew the lease if none arrives in time."""
         await pause(self._woken, RENEW_SECONDS)
         if not self._waiting and not self._is_stopping:
             await self._lead.renew()
 
-    async def _append(self) -> None:
-        batch = self._flight = self._take()
+    async def _append_batch(self) -> None:
+        batch = self._flight = self._dequeue_batch()
         began = asyncio.get_running_loop().time()
         first = self._copy.machine.applied_index + 1
         if batch[0].state is not None:
-            await self._restore(batch[0], batch[0].state, first)
+            await self._restore_snapshot(batch[0], batch[0].state, first)
             self._flight = []
             return
         try:
@@ -117,26 +117,26 @@ class Appends:
             while not term and self._lead.term:  # an append that certainly failed can be retried, in the same order
                 term = await self._lead.append(first, [proposal.entry for proposal in batch])
         except DatabaseRefused as error:
-            _refuse(batch, (ProposalFull if error.is_full else ProposalRefused)(str(error)))
+            _fail_proposals(batch, (ProposalFull if error.is_full else ProposalRefused)(str(error)))
         except ProposalUndecided as error:
-            _refuse(batch, error)
+            _fail_proposals(batch, error)
         else:
             if term:
-                await self._acknowledge(batch, first, term)
+                await self._acknowledge_batch(batch, first, term)
                 self.seconds.observe(asyncio.get_running_loop().time() - began)
             else:
-                _refuse(batch, ProposalRefused("another node has become active"))
+                _fail_proposals(batch, ProposalRefused("another node has become active"))
         self._flight = []
 
-    async def _restore(self, proposal: _Proposal, state: Stored, at: int) -> None:
+    async def _restore_snapshot(self, proposal: _Proposal, state: Stored, at: int) -> None:
         """Commit a snapshot in place of entry `at`. Other nodes find that entry missing and load the snapshot."""
         try:
             is_restored = await self._lead.restore(at, state.id, state.parts)
         except ProposalUndecided as error:
-            _refuse([proposal], error)
+            _fail_proposals([proposal], error)
             return
         if not is_restored:
-            _refuse([proposal], ProposalRefused("another node has become active"))
+            _fail_proposals([proposal], ProposalRefused("another node has become active"))
             return
         loading = asyncio.ensure_future(self._reload())
         while not (await asyncio.wait([loading], timeout=RENEW_SECONDS))[0]:
@@ -147,13 +147,15 @@ class Appends:
             await self._lead.release()  # every follower loads the snapshot, including this node
         # The waiting proposals are based on the replaced state.
         waiting, self._waiting = self._waiting, []
-        _refuse(waiting, ProposalRefused("a snapshot was restored meanwhile"))
+        _fail_proposals(waiting, ProposalRefused("a snapshot was restored meanwhile"))
         if await self._until_applied(at, _APPLIED_SECONDS_MAX):
             proposal.acknowledged.set_result(at)
         else:
-            _refuse([proposal], ProposalUndecided("the snapshot is restored, and not in place on this node yet"))
+            _fail_proposals(
+                [proposal], ProposalUndecided("the snapshot is restored, and not in place on this node yet")
+            )
 
-    def _take(self) -> list[_Proposal]:
+    def _dequeue_batch(self) -> list[_Proposal]:
         """Dequeue the proposals that fit in one statement. A snapshot is always dequeued alone."""
         count, size = 0, 0
         for proposal in self._waiting:
@@ -166,20 +168,22 @@ class Appends:
         batch, self._waiting = self._waiting[:count], self._waiting[count:]
         return batch
 
-    async def _acknowledge(self, batch: list[_Proposal], first: int, term: int) -> None:
+    async def _acknowledge_batch(self, batch: list[_Proposal], first: int, term: int) -> None:
         """Apply and acknowledge committed entries. If leadership was lost, wait for the follower to apply them."""
         if self._lead.term:
             for index, proposal in enumerate(batch, first):
                 self._copy.apply(index, term, proposal.entry)
             self._applied()
         elif not await self._until_applied(first + len(batch) - 1, _APPLIED_SECONDS_MAX):
-            _refuse(batch, ProposalUndecided("the command has happened, and this node could not apply it in time"))
+            _fail_proposals(
+                batch, ProposalUndecided("the command has happened, and this node could not apply it in time")
+            )
         for index, proposal in enumerate(batch, first):
             if not proposal.acknowledged.done():
                 proposal.acknowledged.set_result(index)
 
 
-def _refuse(proposals: list[_Proposal], error: Exception) -> None:
+def _fail_proposals(proposals: list[_Proposal], error: Exception) -> None:
     for proposal in proposals:
         if not proposal.acknowledged.done():
             proposal.acknowledged.set_exception(error)

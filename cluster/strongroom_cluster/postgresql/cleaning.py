@@ -71,15 +71,15 @@ class Cleaning:
             except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
                 _log.warning("log not cleaned", reason=str(error))
                 pause = _RETRY_SECONDS
-            await self._pause(pause)
+            await self._wait_unless_stopping(pause)
         self._begins_at = None
-        self._hang_up()
+        self._close_session()
 
     def stop(self) -> None:
         """Abort any compaction in progress. A partial snapshot is harmless."""
         self._is_stopping = True
         self._woken.set()
-        self._hang_up()
+        self._close_session()
 
     async def _look(self) -> None:
         if self._session is None or not self._session.is_open:
@@ -101,11 +101,11 @@ class Cleaning:
         self._begins_at = applied
         await self._states.clean(session, place.index, self._trailing_entries, self._log_bytes_min)
 
-    async def _pause(self, seconds: float) -> None:
+    async def _wait_unless_stopping(self, seconds: float) -> None:
         if not self._is_stopping:
             await pause(self._woken, seconds)
 
-    def _hang_up(self) -> None:
+    def _close_session(self) -> None:
         if self._session is not None:
             self._session.end()
             self._session = None

@@ -70,7 +70,7 @@ class Database:
 
     async def open(self) -> Session:
         """Open a session that has shown that it can commit. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
-        return await self._connect(self._check)
+        return await self._connect(self._verify_session)
 
     async def _connect(self, check: Callable[[Session], Awaitable[None]] | None = None) -> Session:
         """Open a session with the first server that accepts writes and passes `check`."""
@@ -142,17 +142,17 @@ class Database:
         """
         rows = [] if self._has_standbys else await session.ask(query, *arguments)
         if not rows or rows[0]["standbys"]:
-            rows = await self._prove(session, proving_query, *arguments)
+            rows = await self._run_proving_query(session, proving_query, *arguments)
         self._has_standbys = bool(rows[0]["standbys"])
         self.note_format(rows[0]["format"])
         return rows
 
-    async def _prove(self, session: Session, query: str, *arguments: object) -> list[asyncpg.Record]:
+    async def _run_proving_query(self, session: Session, query: str, *arguments: object) -> list[asyncpg.Record]:
         try:
             return await session.ask(query, *arguments)
         except DatabaseRefused as error:
             self._has_standbys = False  # the operator may remove them instead of granting the privilege
-            self._warn(f"reads fail, since with synchronous standbys they must commit (see grants.sql): {error}")
+            self._warn_once(f"reads fail, since with synchronous standbys they must commit (see grants.sql): {error}")
             raise
 
     async def raise_format(self, term: int, node_ids: Collection[str]) -> None:
@@ -194,12 +194,12 @@ class Database:
         finally:
             session.end()
 
-    async def _check(self, session: Session) -> None:
+    async def _verify_session(self, session: Session) -> None:
         """Compare the database with this node's copy. Raises CopyForeign."""
         place = self._place()
         row = (await session.ask(self.statements.prepare, place.index, self._node_id, self._process, NEWEST))[0]
         if row["standbys"]:
-            await self._prove(session, self.statements.prove)
+            await self._run_proving_query(session, self.statements.prove)
         self.note_format(row["format"])
         reason = foreign(place, Extent(row["history"], row["last_index"], row["term"]), str(self._folder))
         if reason:
@@ -207,9 +207,9 @@ class Database:
         self.history = row["history"]
         self.knows_place = not place.index or row["term"] is not None
         for risk in find_risks(row["fsync"], row["standbys"], len(self._address.servers)):
-            self._warn(risk)
+            self._warn_once(risk)
 
-    def _warn(self, reason: str) -> None:
+    def _warn_once(self, reason: str) -> None:
         if reason not in self._warned:
             self._warned.add(reason)
             _log.warning(reason)

@@ -63,10 +63,10 @@ class Follower:
         session = await self._open()
         queries = self._database.statements
         if proves:
-            return _sight((await self._database.read(session, queries.look, queries.look_and_prove))[0])
+            return _parse_leader_row((await self._database.read(session, queries.look, queries.look_and_prove))[0])
         row = (await session.ask(queries.look))[0]
         self._database.note_format(row["format"])
-        return _sight(row)
+        return _parse_leader_row(row)
 
     async def follow(self) -> Sight:
         """Apply all entries committed before the call. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
@@ -75,7 +75,7 @@ class Follower:
             session = await self._open()
             queries, before = self._database.statements, self._copy.machine.applied_index
             rows = await self._database.read(session, queries.fetch, queries.fetch_and_prove, before)
-            seen = _sight(rows[0])
+            seen = _parse_leader_row(rows[0])
             end = end or seen.last_index
             before = self._copy.machine.applied_index  # a restored state may have been loaded meanwhile
             for row in rows if self._fits else ():
@@ -113,7 +113,7 @@ def answer(readers: "list[asyncio.Future[int | None]]", index: int | None) -> No
             reader.set_result(index)
 
 
-def _sight(row: Any) -> Sight:
+def _parse_leader_row(row: Any) -> Sight:
     return Sight(
         row["term"], row["holder"], row["address"], row["silence_seconds"], row["is_connected"], row["last_index"]
     )

@@ -60,9 +60,9 @@ class Lead:
             )
         except DatabaseAway as error:
             _log.warning("append without an answer", index=first, reason=str(error))
-            return await self._settle(first, term)
+            return await self._resolve_append(first, term)
         if not rows:
-            self._lose("another node has taken over")
+            self._lose_leadership("another node has taken over")
             return 0
         return term
 
@@ -76,7 +76,7 @@ class Lead:
             _log.warning("state not restored", reason=str(error))
             return False
         except DatabaseAway as error:
-            self._lose("nobody knows whether a state was restored")
+            self._lose_leadership("nobody knows whether a state was restored")
             raise ProposalUndecided("the database did not say whether it took the state") from error
 
     async def renew(self) -> None:
@@ -84,7 +84,7 @@ class Lead:
         try:
             session = await self._open()
             if self.term and not await session.ask(self._database.statements.renew, self.term):
-                self._lose("another node has taken over")
+                self._lose_leadership("another node has taken over")
         except ProposalUndecided:
             pass  # leadership is lost
         except DatabaseAway as error:
@@ -112,20 +112,22 @@ class Lead:
         if session is not None and session.is_open:
             return session
         if self.term:
-            return (await self._insist())[0]
+            return (await self._reconnect_and_fence())[0]
         self._session = await self._database.open()
         return self._session
 
-    async def _settle(self, index: int, term: int) -> int:
+    async def _resolve_append(self, index: int, term: int) -> int:
         """Determine the outcome of an append that got no response. Raises ProposalUndecided."""
-        _, found = await self._insist(self._database.statements.find, index)
+        _, found = await self._reconnect_and_fence(self._database.statements.find, index)
         if found[0]["term"] is None and found[0]["is_covered"]:
             raise ProposalUndecided("another node has led since, and deleted the part of the log that would say")
         has_happened = found[0]["term"] == term
         _log.info("append settled", index=index, has_happened=has_happened)
         return term if has_happened else 0
 
-    async def _insist(self, query: str = "SELECT 1", *arguments: object) -> "tuple[Session, list[asyncpg.Record]]":
+    async def _reconnect_and_fence(
+        self, query: str = "SELECT 1", *arguments: object
+    ) -> "tuple[Session, list[asyncpg.Record]]":
         """Reconnect, raise the term unless another node has taken over, and return the session and `query`'s rows.
 
         The old session is fenced by then. Raises ProposalUndecided.
@@ -142,15 +144,15 @@ class Lead:
                     if rows:
                         self.term = rows[0]["term"]
                     else:
-                        self._lose("another node has taken over")
+                        self._lose_leadership("another node has taken over")
                 return session, await session.ask(query, *arguments)
             except (DatabaseAway, DatabaseRefused) as error:
                 if loop.time() >= deadline:
-                    self._lose("the database does not answer")
+                    self._lose_leadership("the database does not answer")
                     raise ProposalUndecided("the database does not answer") from error
             await asyncio.sleep(RETRY_SECONDS)
 
-    def _lose(self, reason: str) -> None:
+    def _lose_leadership(self, reason: str) -> None:
         if self.term:
             self.term = self.since = 0
             _log.warning("leads no more", node=self._node_id, reason=reason)

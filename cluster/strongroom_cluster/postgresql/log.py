@@ -217,7 +217,7 @@ class PostgresqlLog:
     async def start(self) -> None:
         """Catch up with the database and start following. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
         if self._running is None:
-            self._note(await self._follower.follow())
+            self._record_leader_row(await self._follower.follow())
             self._running = asyncio.get_running_loop().create_task(self._run(), name="postgresql log")
 
     def enter(self) -> None:
@@ -228,7 +228,7 @@ class PostgresqlLog:
     async def leave(self) -> None:
         """Step down and stop competing, so that another node can take over immediately. Idempotent."""
         self._may_lead = False
-        await self._stand_back()
+        await self._step_down()
 
     async def hand_over(self) -> bool:
         """Step down and return whether another node took over. If none does, this node soon leads again."""
@@ -236,7 +236,7 @@ class PostgresqlLog:
             return self.leader is not None
         loop = asyncio.get_running_loop()
         self._yields_until = loop.time() + YIELD_SECONDS
-        await self._stand_back()
+        await self._step_down()
         while self.leader in {None, self._node_id} and loop.time() < self._yields_until:
             await self.next_change(self._yields_until - loop.time())
         return self.leader not in {None, self._node_id}
@@ -251,7 +251,7 @@ class PostgresqlLog:
         self._follower.close()
         await self._lead.release()
 
-    async def _stand_back(self) -> None:
+    async def _step_down(self) -> None:
         if self._leading is not None:
             self._appends.stop()
             await asyncio.wait([self._leading])
@@ -276,24 +276,24 @@ class PostgresqlLog:
                 await asyncio.sleep(FULL_SECONDS)
             except Exception as error:  # noqa: BLE001  -- whatever it was, this copy is not to be trusted any more
                 answer(readers, None)
-                self._fail(error)
+                self._fail_log(error)
                 return
 
     async def _turn(self, readers: _Readers) -> None:
         """Poll once: serve the waiting readers, apply new entries, and take over if leadership is available."""
         if self._lead.since:
             if readers:
-                answer(readers, await self._prove())
+                answer(readers, await self._prove_leadership())
             return
         seen = None if readers else await self._follower.look(proves=False)
         if seen is None or seen.last_index > self.applied_index:
             seen = await self._follower.follow()
         answer(readers, self.applied_index)
-        self._note(seen)
-        if is_free(seen, self._missing_seconds(seen)) and self._is_willing():
-            await self._take(seen)
+        self._record_leader_row(seen)
+        if is_free(seen, self._measure_leader_absence(seen)) and self._is_willing():
+            await self._take_leadership(seen)
 
-    def _missing_seconds(self, seen: Sight) -> float:
+    def _measure_leader_absence(self, seen: Sight) -> float:
         """Return how long the current leader's session has been gone."""
         now = asyncio.get_running_loop().time()
         if seen.is_connected or self._missed[0] != seen.term:
@@ -304,7 +304,7 @@ class PostgresqlLog:
         is_ready = self._may_lead and self._leading is None and self.may_try()
         return is_ready and asyncio.get_running_loop().time() >= self._yields_until
 
-    async def _prove(self) -> int | None:
+    async def _prove_leadership(self) -> int | None:
         """Return the applied index if this node still leads and has applied everything that others can see."""
         since = self._lead.since
         seen = await self._follower.look(proves=True)
@@ -313,7 +313,7 @@ class PostgresqlLog:
         is_applied = await self.until_applied(seen.last_index, _APPLIED_SECONDS_MAX)
         return self.applied_index if is_applied and self._lead.since == since else None
 
-    async def _take(self, seen: Sight) -> None:
+    async def _take_leadership(self, seen: Sight) -> None:
         """Start a term, unless another node wins the race."""
         if not await self._lead.take(seen):
             return
@@ -333,7 +333,7 @@ class PostgresqlLog:
             if not self._may_lead:
                 return
             self._appends.begin()
-            self._leading = asyncio.get_running_loop().create_task(self._serve(), name="postgresql lead")
+            self._leading = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="postgresql lead")
         finally:
             if self._leading is None:
                 await self._lead.release()
@@ -341,7 +341,7 @@ class PostgresqlLog:
         self._watchers.change(Leadership.ACTIVE)
         self._note_leader(self._node_id)
 
-    async def _serve(self) -> None:
+    async def _serve_as_leader(self) -> None:
         """Append proposals until leadership is lost or given up."""
         cleaning = asyncio.get_running_loop().create_task(self._cleaning.run(), name="postgresql cleaning")
         try:
@@ -349,7 +349,7 @@ class PostgresqlLog:
         except StoreFull as error:
             _log.warning("leads no more, there is no space for its copy", reason=str(error))
         except Exception as error:  # noqa: BLE001  -- the store and the log may differ now
-            self._fail(error)
+            self._fail_log(error)
         self._watchers.change(Leadership.STANDBY)
         self._note_leader(None)
         self._cleaning.stop()
@@ -357,7 +357,7 @@ class PostgresqlLog:
         await asyncio.wait([cleaning])
         self._leading = None
 
-    def _note(self, seen: Sight) -> None:
+    def _record_leader_row(self, seen: Sight) -> None:
         self.leader_address = seen.address
         is_led = seen.is_connected and abs(seen.silence_seconds) <= LEASE_SECONDS
         self.followed = seen.term if is_led else 0
@@ -368,9 +368,9 @@ class PostgresqlLog:
         self._watchers.note_leader(leader)
 
     def _applied(self) -> None:
-        self._watchers.note_applied(self.applied_index, self._fail)
+        self._watchers.note_applied(self.applied_index, self._fail_log)
 
-    def _fail(self, error: BaseException) -> None:
+    def _fail_log(self, error: BaseException) -> None:
         if self.state is not Leadership.FAILED:
             _log.error("log failed", error=type(error).__name__, reason=str(error), applied_index=self.applied_index)
             self._watchers.change(Leadership.FAILED)

@@ -71,7 +71,7 @@ class Session:
         """The search path that the role or the URL gave the session, before it was pinned."""
         self._connection = connection
         self._warning = ""
-        connection.add_log_listener(self._note)
+        connection.add_log_listener(self._record_warning)
 
     @property
     def is_open(self) -> bool:
@@ -127,7 +127,7 @@ class Session:
         """Terminate the connection. Idempotent."""
         self._connection.terminate()
 
-    def _note(self, _connection: object, message: Any) -> None:
+    def _record_warning(self, _connection: object, message: Any) -> None:
         if message.severity_en == "WARNING":
             self._warning = str(message.message)
 

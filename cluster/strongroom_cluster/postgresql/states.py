@@ -119,13 +119,13 @@ class States:
 
     async def _fetch(self, session: Session, state: Stored, folder: Path) -> bool:
         """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
-        draft, parser = await self._run(_begin, folder), Parser()
+        draft, parser = await self._run(_create_draft, folder), Parser()
         try:
             for part in range(state.parts):
                 rows = await session.ask(self._database.statements.get_part, state.id, part)
                 if not rows:
                     return False
-                await self._run(_take, parser, draft, rows[0]["data"])
+                await self._run(_append_records, parser, draft, rows[0]["data"])
             if not parser.is_whole:
                 raise SnapshotInvalid(f"the state of entry {state.at} in the database is cut short")
             applied = _APPLIED.pack(state.at, state.term)
@@ -143,13 +143,13 @@ class States:
         self._executor.shutdown(wait=True)
 
 
-def _begin(folder: Path) -> LMDBBackend:
+def _create_draft(folder: Path) -> LMDBBackend:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(mode=0o700)
     return LMDBBackend(folder)
 
 
-def _take(parser: Parser, draft: LMDBBackend, data: bytes) -> None:
+def _append_records(parser: Parser, draft: LMDBBackend, data: bytes) -> None:
     if records := parser.take(data):
         draft.append(records)
 
