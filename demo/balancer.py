@@ -59,7 +59,7 @@ class Balancer:
             writer.transport.abort()
 
     async def _reach(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """A connection to the next server that takes one. Raises OSError if none does for a while."""
+        """Connect to the next server that accepts. Raise OSError if none does before the timeout."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + PATIENCE_SECONDS
         while True:

@@ -23,7 +23,7 @@ seal "static" {{
 
 
 def begin(run: Path) -> Nodes:
-    """A new cluster in the folder, initialised."""
+    """Create and initialize a cluster in the run directory."""
     nodes = Nodes.prepared(run, SEAL.format(key=run / "seal-key"))
     nodes.write_private("seal-key", secrets.token_hex(32))
     first = nodes.nodes[0]

@@ -222,7 +222,7 @@ def ask_for_a_database_user(address: str, token: str) -> None:
 
 
 async def who_is(port: int, **user: str) -> str:
-    """The name by which PostgreSQL knows a user."""
+    """Log in, and return the name that PostgreSQL has for the user."""
     session = await asyncpg.connect(host="127.0.0.1", port=port, database="postgres", **user)
     try:
         return str(await session.fetchval("SELECT current_user"))

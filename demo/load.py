@@ -41,7 +41,7 @@ class Load:
             thread.join()
 
     def longest_gap(self, since: float) -> float:
-        """The longest time, in seconds, without an acknowledgement from `since` on."""
+        """Return the longest time without an acknowledgement after `since`, in seconds."""
         moments = [since, *sorted(moment for moment in self.acknowledged.values() if moment > since)]
         return max((after - before for before, after in itertools.pairwise(moments)), default=float("inf"))
 
@@ -67,7 +67,7 @@ class Load:
 
 
 def missing(paths: Iterable[str], node: Node, token: str) -> list[str]:
-    """The secrets of `Load` that a node does not have. One that cannot say so yet is asked again for a while."""
+    """List the secrets of `Load` that a node lacks. Retry while the node is unavailable."""
     gone = []
     deadline = time.monotonic() + ANSWER_SECONDS_MAX
     for path in paths:

@@ -78,7 +78,7 @@ class Node:
         return f"http://127.0.0.1:{self.port}"
 
     def health(self) -> int | None:
-        """The status of `sys/health`: 200 active, 429 standby, 501 not initialised, 503 sealed; None: no answer."""
+        """Return the status of `sys/health`: 200 active, 429 standby, 501 uninitialized, 503 sealed, None unreachable."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=2)
         try:
             connection.request("HEAD", "/v1/sys/health")
@@ -99,9 +99,9 @@ class Nodes:
 
     @classmethod
     def prepared(cls, run: Path, seal: str = "", database: str = "") -> "Nodes":
-        """A new cluster's folders and files, where nothing else stays.
+        """Create the directories and files of a new cluster, and delete any earlier ones.
 
-        `seal` is a stanza, empty for key shares; `database` the address of a PostgreSQL that keeps everything, if any.
+        `seal` is a stanza, empty for key shares. `database` is the address of a PostgreSQL storage, if any.
         """
         shutil.rmtree(run, ignore_errors=True)
         run.mkdir(mode=0o700, parents=True)
@@ -127,7 +127,7 @@ class Nodes:
 
     @classmethod
     def found(cls, run: Path) -> "Nodes | None":
-        """The cluster that an earlier run left, running or not."""
+        """Load the cluster that an earlier run left, whether or not it is running."""
         nodes = cls(run)
         try:
             nodes._look()
@@ -151,7 +151,7 @@ class Nodes:
         ]
 
     def write_private(self, name: str, text: str) -> Path:
-        """A file in the run folder that only its owner can read."""
+        """Write a file in the run directory that only its owner can read."""
         path = self.run / name
         path.unlink(missing_ok=True)
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -204,7 +204,10 @@ class Nodes:
         return False
 
     def pid(self, name: str) -> int | None:
-        """The process id of what was started under a name, None if it ended. A number alone may be another's by now."""
+        """Return the ID of the process that was started under a name, or None if it exited.
+
+        The start time is compared too, because the ID may have been reused.
+        """
         try:
             pid, _, born = (self.run / f"{name}.pid").read_text().strip().partition(" ")
         except OSError:
@@ -253,7 +256,7 @@ class Nodes:
         self.wait(all_vote, "every node votes")
 
     def active(self) -> Node:
-        """The node that is active, once there is one."""
+        """Wait for the active node and return it."""
         found: list[Node] = []
 
         def look() -> bool:
@@ -272,7 +275,7 @@ class Nodes:
             time.sleep(PAUSE_SECONDS)
 
     def logs(self, lines: int = 10) -> str:
-        """The ends of the servers' logs."""
+        """Return the last lines of each server's log."""
         texts = []
         for node in self.nodes:
             path = self.run / f"{node.name}.log"

@@ -60,7 +60,7 @@ class Postgres:
 
 @contextmanager
 def running_postgres(folder: Path) -> Iterator[int]:
-    """The port of a new server, which ends with the block."""
+    """Start a server for the duration of the block, and yield its port."""
     made = Postgres(folder)
     try:
         server = subprocess.Popen(made.command, stderr=subprocess.DEVNULL, **made.options)
