@@ -78,7 +78,7 @@ class Node:
         return f"http://127.0.0.1:{self.port}"
 
     def health(self) -> int | None:
-        """Return the status of `sys/health`: 200 active, 429 standby, 501 uninitialized, 503 sealed, None unreachable."""
+        """Return the status of `sys/health`: 200 active, 429 standby, 501 uninitialized, 503 sealed, None down."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=2)
         try:
             connection.request("HEAD", "/v1/sys/health")
