@@ -138,6 +138,21 @@ def test_documents_link_to_files_that_exist(document: Path) -> None:
     assert not broken
 
 
+def list_anchors(document: Path) -> set[str]:
+    headings = re.findall(r"^#+ (.+)$", document.read_text(), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def test_documents_link_to_headings_that_exist() -> None:
+    broken = [
+        f"{shown(document)}: {target}#{anchor}"
+        for document in DOCUMENTS
+        for target, anchor in re.findall(r"\]\(([^)#\s:]*)#([^)]+)\)", document.read_text())
+        if anchor not in list_anchors(document.parent / target if target else document)
+    ]
+    assert not broken
+
+
 def test_readme_begins_with_the_two_commands() -> None:
     first_screen = "\n".join((PROJECT / "README.md").read_text().splitlines()[:24])
     assert "make demo" in first_screen
