@@ -240,7 +240,7 @@ class Elections:
             self._unsaved_until = now() + RETRY_SECONDS
             self._place.events.log(Event.UNSAVED, term=self._raft.term, reason=str(error))
 
-    # Callbacks from pysyncobj
+    # Callbacks that pysyncobj invokes
 
     def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Send a RequestVote to a peer."""
