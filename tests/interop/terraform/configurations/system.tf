@@ -46,6 +46,9 @@ resource "vault_quota_rate_limit" "role" {
   rate           = 10
   interval       = var.changed ? 60 : 30
   block_interval = 120
+
+  # Delete the quotas one at a time: Vault has failed a concurrent deletion.
+  depends_on = [vault_quota_rate_limit.global]
 }
 
 resource "vault_sys_config_cors" "this" {
