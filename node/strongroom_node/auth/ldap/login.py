@@ -11,6 +11,7 @@ from strongroom_node.sdk.ldap.connection import DirectoryFailed
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
 from strongroom_node.sdk.names import fold_case, is_plain
 from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -26,9 +27,7 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
     config = engine.config()  # reread, because it may have changed during the directory requests
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
-    usernames = (username, *person.spellings)
-    groups = [*person.groups, *_list_local_groups(engine, usernames)]
-    mapped = _find_mappings(engine, usernames, groups)
+    groups, mapped = _resolve_groups_and_mappings(engine, username, person)
     upn_suffix = f"@{config.settings.upndomain}" if config.settings.upndomain else ""
     suffix = "" if config.settings.username_as_alias else upn_suffix
     equivalents = tuple(spelling + suffix for spelling in person.spellings)
@@ -37,7 +36,7 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
         equivalent_aliases=equivalents,
         former_aliases=person.former_names,
         alias_metadata={"name": username},
-        groups=list(dict.fromkeys(groups)),
+        groups=groups,
         display_name=username,
         metadata={"username": username},
         internal={_PASSWORD: password},  # a renewal binds again
@@ -61,21 +60,24 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
     if token is None or not username or not password:
         raise BadRequest("failed to renew entry: the token does not come from a login here")
     person = await _authenticate(engine, username, password)
-    usernames = (username, *person.spellings)
-    groups = [*person.groups, *_list_local_groups(engine, usernames)]
-    params = engine.config().token.adding(_collect_policies(_find_mappings(engine, usernames, groups)))
+    groups, mapped = _resolve_groups_and_mappings(engine, username, person)
+    params = engine.config().token.adding(_collect_policies(mapped))
     require_same_policies(token, params)
-    return Response(login=Renewal(groups=list(dict.fromkeys(groups)), token=params))
+    return Response(login=Renewal(groups=groups, token=params))
 
 
-def _find_mappings(engine: LDAPEngine, usernames: Sequence[str], groups: list[str]) -> dict[str, Mapping]:
-    """Return the local mappings of a user and their groups, by storage key."""
-    names = [*((USERS, name) for name in usernames), *((GROUPS, name) for name in groups)]
-    return {
-        key: mapping
-        for records, name in names
-        for key, mapping in engine.mappings(records, engine.spelled(name)).items()
-    }
+def _resolve_groups_and_mappings(
+    engine: LDAPEngine, username: str, person: Person
+) -> tuple[list[str], dict[str, Mapping]]:
+    """Return a user's directory and local groups, and the local mappings of the user and the groups by storage key."""
+    users = _find_mappings(engine, USERS, (username, *person.spellings))
+    local_groups = (name for mapping in users.values() for name in mapping.groups)
+    groups = list(dict.fromkeys((*person.groups, *local_groups)))
+    return groups, users | _find_mappings(engine, GROUPS, groups)
+
+
+def _find_mappings(engine: LDAPEngine, records: Records[Mapping], names: Sequence[str]) -> dict[str, Mapping]:
+    return {key: mapping for name in names for key, mapping in engine.mappings(records, engine.spelled(name)).items()}
 
 
 def _collect_policies(mapped: dict[str, Mapping]) -> list[str]:
@@ -102,10 +104,6 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Per
     if person is None:
         raise CredentialsInvalid(BIND_FAILED)
     return person
-
-
-def _list_local_groups(engine: LDAPEngine, usernames: Sequence[str]) -> list[str]:
-    return [name for mapping in _find_mappings(engine, usernames, []).values() for name in mapping.groups]
 
 
 PATHS = (
