@@ -38,20 +38,20 @@ help: ## Show this list
 INSTALL := $(BIN)/python -m pip install --require-hashes --no-build-isolation -r
 SHOW := awk '/^Collecting/ {printf " %s", $$2; fflush()} /^Installing/ {printf "\n  putting them in place"; fflush()} END {print ""}'
 
-$(RUNS): requirements-build.lock requirements-run.lock pyproject.toml
+$(RUNS): requirements/build.lock requirements/run.lock pyproject.toml
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed (set PYTHON=/path/to/python)" >&2; exit 1; }
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
 	  || { echo "$(PYTHON) is older than Python 3.11 (set PYTHON=/path/to/python)" >&2; exit 1; }
 	@echo "Preparing $(VENV) from the locked requirements (once); packages are named as they come"
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@printf '  to build:'; $(INSTALL) requirements-build.lock | $(SHOW)
-	@printf '  to run:'; $(INSTALL) requirements-run.lock | $(SHOW)
+	@printf '  to build:'; $(INSTALL) requirements/build.lock | $(SHOW)
+	@printf '  to run:'; $(INSTALL) requirements/run.lock | $(SHOW)
 	@$(BIN)/python -m pip install --quiet --no-deps --no-build-isolation --editable .
 	@$(BIN)/python -m compileall -q storage cluster node
 	@touch $(RUNS)
 
-$(READY): $(RUNS) requirements-dev.lock
-	@printf '  to develop:'; $(INSTALL) requirements-dev.lock | $(SHOW)
+$(READY): $(RUNS) requirements/dev.lock
+	@printf '  to develop:'; $(INSTALL) requirements/dev.lock | $(SHOW)
 	@touch $(READY)
 
 .PHONY: install
@@ -61,9 +61,9 @@ install: $(READY) ## Make the environment in .venv (every other target does it w
 lock: $(READY) ## Renew uv.lock and the hashed requirement files from pyproject.toml
 	@test -x .cache/uv/bin/uv || { $(PYTHON) -m venv .cache/uv && .cache/uv/bin/pip install --quiet 'uv>=0.13.8'; }
 	.cache/uv/bin/uv lock --quiet $(ARGS)
-	.cache/uv/bin/uv export --quiet --frozen --only-group build $(EXPORT) --output-file requirements-build.lock
-	.cache/uv/bin/uv export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements-run.lock
-	.cache/uv/bin/uv export --quiet --frozen --all-groups $(EXPORT) --output-file requirements-dev.lock
+	.cache/uv/bin/uv export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
+	.cache/uv/bin/uv export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
+	.cache/uv/bin/uv export --quiet --frozen --all-groups $(EXPORT) --output-file requirements/dev.lock
 
 EXPORT := --format requirements-txt --no-emit-project --no-header --no-annotate
 

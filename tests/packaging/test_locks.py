@@ -5,7 +5,7 @@ import tomllib
 from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[2]
-LOCKS = ("requirements-build.lock", "requirements-run.lock", "requirements-dev.lock")
+LOCKS = ("requirements/build.lock", "requirements/run.lock", "requirements/dev.lock")
 PUBLIC = {"pypi.org", "files.pythonhosted.org"}
 
 
@@ -24,7 +24,7 @@ def uv_lock() -> dict[str, str]:
 
 
 def test_the_two_forms_of_the_lock_agree() -> None:
-    assert requirements("requirements-dev.lock") == uv_lock()
+    assert requirements("requirements/dev.lock") == uv_lock()
     for name in LOCKS:
         assert requirements(name).items() <= uv_lock().items()
 
