@@ -47,7 +47,7 @@ $(RUNS): requirements/build.lock requirements/run.lock pyproject.toml
 	@printf '  to build:'; $(INSTALL) requirements/build.lock | $(SHOW)
 	@printf '  to run:'; $(INSTALL) requirements/run.lock | $(SHOW)
 	@$(BIN)/python -m pip install --quiet --no-deps --no-build-isolation --editable .
-	@$(BIN)/python -m compileall -q storage cluster node
+	@$(BIN)/python -m compileall -q storage cluster node client
 	@touch $(RUNS)
 
 $(READY): $(RUNS) requirements/dev.lock

@@ -9,13 +9,13 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+from strongroom_client.settings import TIMEOUT_SECONDS_DEFAULT
 from strongroom_node.cli.command import Command, Group
 from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.help import _format_flag_help, _format_value_hint
 from strongroom_node.cli.http_flags import HTTP_FLAGS
 from strongroom_node.cli.lookup import load
 from strongroom_node.cli.tree import COMMANDS, Node
-from strongroom_node.client.settings import TIMEOUT_SECONDS_DEFAULT
 from strongroom_node.config import availability, environment, listener, registration, schema, storage, telemetry, values
 from strongroom_node.config.load import _LOCKOUT
 from strongroom_node.sdk.durations import format_duration

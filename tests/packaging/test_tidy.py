@@ -12,6 +12,7 @@ PACKAGES = {
     "storage": PROJECT / "storage" / "strongroom_storage",
     "cluster": PROJECT / "cluster" / "strongroom_cluster",
     "node": PROJECT / "node" / "strongroom_node",
+    "client": PROJECT / "client" / "strongroom_client",
 }
 LINES_MAX = 600
 FUNCTION_LINES_MAX = 60

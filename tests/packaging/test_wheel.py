@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 PROJECT = Path(__file__).resolve().parents[2]
-PACKAGES = {"strongroom_storage", "strongroom_cluster", "strongroom_node"}
+PACKAGES = {"strongroom_storage", "strongroom_cluster", "strongroom_node", "strongroom_client"}
 MODULES_MAX = 125
 """With those of Python itself, which are most."""
 SERVER_SIDE = (
@@ -43,7 +43,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> zipfile.ZipFile:
     return zipfile.ZipFile(built)
 
 
-def test_wheel_holds_the_three_packages_and_nothing_else(wheel: zipfile.ZipFile) -> None:
+def test_wheel_holds_the_four_packages_and_nothing_else(wheel: zipfile.ZipFile) -> None:
     roots = {name.split("/")[0] for name in wheel.namelist()}
     assert {root for root in roots if not root.endswith(".dist-info")} == PACKAGES
     assert len(roots) == len(PACKAGES) + 1
@@ -60,7 +60,7 @@ def test_wheel_holds_code_types_and_licence_only(wheel: zipfile.ZipFile) -> None
 def test_wheel_holds_every_module_of_the_tree(wheel: zipfile.ZipFile) -> None:
     in_tree = {
         path.relative_to(PROJECT / layer).as_posix()
-        for layer in ("storage", "cluster", "node")
+        for layer in ("storage", "cluster", "node", "client")
         for package in (PROJECT / layer).glob("strongroom_*")
         for path in package.rglob("*.py")
     }

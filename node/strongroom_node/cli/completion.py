@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.files import write_atomically
 from strongroom_node.cli.command import Entry, Group
 from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.failures import OK, USAGE_ERROR, UsageFailed
@@ -18,7 +19,6 @@ from strongroom_node.cli.lookup import find, load
 from strongroom_node.cli.path_completion import QUICKLY, complete_file, complete_path
 from strongroom_node.cli.streams import Streams
 from strongroom_node.cli.tree import COMMANDS, Node
-from strongroom_node.client.files import write_whole
 
 
 def print_candidates(words: Sequence[str], environment: Mapping[str, str], streams: Streams) -> int:
@@ -139,7 +139,7 @@ def _edit_startup_file(path: Path, line: str, is_removal: bool) -> bool:
     if wanted == lines:
         return False
     content = "".join(f"{each}\n" for each in wanted).encode("utf-8", "surrogateescape")
-    write_whole(str(path.resolve()), content, path.stat().st_mode & 0o777)
+    write_atomically(str(path.resolve()), content, path.stat().st_mode & 0o777)
     return True
 
 

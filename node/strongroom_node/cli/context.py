@@ -3,15 +3,15 @@
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
+from strongroom_client.environment import variable
+from strongroom_client.errors import ClientError, ContentInvalid
+from strongroom_client.response import Response
+from strongroom_client.sync_client import DryRun, Query, SyncClient
 from strongroom_node.cli.failures import SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flags
 from strongroom_node.cli.http_flags import client_settings
 from strongroom_node.cli.streams import Streams
-from strongroom_node.client.client import Client, DryRun, Query
-from strongroom_node.client.environment import variable
-from strongroom_node.client.errors import ClientError, ContentInvalid
-from strongroom_node.client.request import Reply
-from strongroom_node.client.token_helper import TokenHelper, token_helper
+from strongroom_node.cli.token_helper import TokenHelper, token_helper
 
 PROGRAM: Final = "strongroom"
 """The program's name, unless it was started as `vault` or `bao`."""
@@ -39,13 +39,13 @@ class Context(NamedTuple):
         """Return the token from the environment, or else from the token helper."""
         return variable(self.environment, "TOKEN") or self.helper().get()
 
-    def client(self, *, has_token: bool = True) -> Client:
+    def client(self, *, has_token: bool = True) -> SyncClient:
         """Create a client with this command's settings. Raises CommandFailed."""
         try:
             settings = client_settings(self.flags, self.environment)
             token = self.token() if has_token else ""
             is_dry = self.flags.on("output-curl-string") or self.flags.on("output-policy")
-            return Client(settings, token, is_dry=is_dry)
+            return SyncClient(settings, token, is_dry=is_dry)
         except ClientError as error:
             raise CommandFailed(str(error), SERVER_ERROR) from error
 
@@ -57,12 +57,12 @@ class Context(NamedTuple):
         body: Any = None,
         query: Query | None = None,
         **options: bool,
-    ) -> Reply:
+    ) -> Response:
         """Send one request; a failure becomes "<doing>: <error>" with exit code 2."""
         client = self.client()
         return self.attempt(doing, lambda: client.call(method, path, body, query, **options))
 
-    def attempt(self, doing: str, action: Callable[[], Reply]) -> Reply:
+    def attempt(self, doing: str, action: Callable[[], Response]) -> Response:
         """Run a client call; a failure becomes "<doing>: <error>" with exit code 2."""
         try:
             return action()

@@ -4,10 +4,10 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
+from strongroom_client.decoding import decode_document, decode_value
+from strongroom_client.json_text import read_json
 from strongroom_node.cli.failures import UsageFailed
 from strongroom_node.cli.streams import STDIN, Streams, read_file
-from strongroom_node.client.json_text import read_json
-from strongroom_node.client.texts import decode_document, decode_value
 
 _REFUSED: Final = "Failed to parse K=V data"
 _KEPT: Final = 'WARNING! The value of "{key}" {what}, which is kept as part of it. To leave it out: {instead}'

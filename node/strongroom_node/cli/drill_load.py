@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
-from strongroom_node.client.client import Client
-from strongroom_node.client.errors import APIError, ClientError
+from strongroom_client.errors import APIError, ClientError
+from strongroom_client.sync_client import SyncClient
 
 INTERVAL_SECONDS: Final = 0.05
 """One read and one write start in each interval, whether or not earlier ones have returned.
@@ -63,7 +63,7 @@ def summarize(samples: Sequence[Sample], start_time: float, end_time: float) -> 
 class Load:
     """A load generator that writes new keys and reads the latest acknowledged one. It uses its clients round-robin."""
 
-    def __init__(self, clients: Sequence[Client], mount: str) -> None:
+    def __init__(self, clients: Sequence[SyncClient], mount: str) -> None:
         self.reads: list[Sample] = []
         self.writes: list[Sample] = []
         self.acknowledged: list[tuple[str, str]] = []
@@ -113,19 +113,19 @@ class Load:
             if stopping.wait(INTERVAL_SECONDS):
                 return
 
-    def _write(self, client: Client, key: str) -> None:
+    def _write(self, client: SyncClient, key: str) -> None:
         value = secrets.token_hex(8)
         with _record_sample(self.writes):
             client.call("PUT", self._mount + key, {"value": value})
             self.acknowledged.append((key, value))
 
-    def _read(self, client: Client) -> None:
+    def _read(self, client: SyncClient) -> None:
         key, expected = self.acknowledged[-1]
         with _record_sample(self.reads):
             if self._read_value(client, key) != expected:
                 self.stale_reads.append(key)
 
-    def _read_value(self, client: Client, key: str) -> str:
+    def _read_value(self, client: SyncClient, key: str) -> str:
         """Read the value of a key; empty if the key does not exist. Raises ClientError."""
         try:
             return str(client.call("GET", self._mount + key).data().get("value", ""))

@@ -1,7 +1,7 @@
 """Evaluation and formatting of a failover drill's measurements. No I/O."""
 
+from strongroom_client.response import Body
 from strongroom_node.cli.drill_load import NO_RESPONSE, Figures, Load, Verification, summarize
-from strongroom_node.client.secret import Body
 
 KEYS_SHOWN_MAX = 3
 

@@ -5,14 +5,14 @@ import socket
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-from strongroom_node.client.client import Client
-from strongroom_node.client.errors import ClientError
-from strongroom_node.client.transport import PORTS
+from strongroom_client.errors import ClientError
+from strongroom_client.sync_client import SyncClient
+from strongroom_client.sync_transport import PORTS
 
 PROBE_TIMEOUT_SECONDS = 3.0
 
 
-def is_active_node(client: Client, active_node: str, api_addresses: Mapping[str, str]) -> bool:
+def is_active_node(client: SyncClient, active_node: str, api_addresses: Mapping[str, str]) -> bool:
     """Check whether the client's address leads straight to the active node, and not to a load balancer.
 
     A load balancer may also send every request to the active node, so the address itself decides: it resolves to that
@@ -30,7 +30,7 @@ def is_active_node(client: Client, active_node: str, api_addresses: Mapping[str,
     return bool(hosts and hosts <= node_hosts) or (is_local and _reports_active(client))
 
 
-def find_reachable_standbys(client: Client, active_node: str, api_addresses: Mapping[str, str]) -> list[str]:
+def find_reachable_standbys(client: SyncClient, active_node: str, api_addresses: Mapping[str, str]) -> list[str]:
     """List the `api_addr` of each standby that is unsealed, reachable from here, and in the client's cluster.
 
     The token will be sent there, so a client that uses TLS never gets a plain HTTP address.
@@ -45,7 +45,7 @@ def find_reachable_standbys(client: Client, active_node: str, api_addresses: Map
     ]
 
 
-def _read_cluster_id(client: Client, address: str) -> str:
+def _read_cluster_id(client: SyncClient, address: str) -> str:
     """Read the cluster ID without a token; empty if the node is sealed or unreachable."""
     try:
         probe = client.with_token("").with_settings(address=address, timeout_seconds=PROBE_TIMEOUT_SECONDS)
@@ -55,7 +55,7 @@ def _read_cluster_id(client: Client, address: str) -> str:
     return "" if status.get("sealed") else str(status.get("cluster_id") or "")
 
 
-def _reports_active(client: Client) -> bool:
+def _reports_active(client: SyncClient) -> bool:
     return bool(client.call("GET", "sys/leader").data().get("is_self"))
 
 

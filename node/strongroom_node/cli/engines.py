@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from strongroom_client.response import Body
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import CommandFailed
 from strongroom_node.cli.lookup import similar
-from strongroom_node.client.secret import Body
 
 VERSIONED: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys", "config")
 """The path prefixes of KV version 2. Secrets are stored under the first two."""

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from strongroom_node.client.json_text import write_json
+from strongroom_client.json_text import write_json
 from strongroom_node.hcl import HCLError, Limits, ListValue, Literal, Value, parse, to_plain
 from strongroom_node.hcl.lexer import Lexer
 

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Final
 
+from strongroom_client.durations import format_duration, parse_duration
+from strongroom_client.errors import SettingsInvalid
+from strongroom_client.settings import Settings, check_header, settings_from_environment
 from strongroom_node.cli.flags import Flag, Flags
-from strongroom_node.client.durations import format_duration, parse_duration
-from strongroom_node.client.errors import SettingsInvalid
-from strongroom_node.client.settings import Settings, check_header, settings_from_environment
 
 _SECTION: Final = "HTTP Options"
 

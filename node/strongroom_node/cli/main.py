@@ -4,14 +4,14 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 
+from strongroom_client.errors import ClientError
+from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.command import MANY, Command, Group
 from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.failures import OK, USAGE_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import parse_flags
 from strongroom_node.cli.lookup import Found, find, load, meant
 from strongroom_node.cli.streams import OutputFailed, Streams
-from strongroom_node.client.client import DryRun
-from strongroom_node.client.errors import ClientError
 
 UNKNOWN_COMMAND = 127
 INTERRUPTED = 130
@@ -222,9 +222,9 @@ def _print_dry_run(dry: DryRun, is_policy: bool, setting: Setting) -> int:
 
         setting.streams.line(policy_for(dry.request))
     else:
-        from strongroom_node.client.request import curl_command
+        from strongroom_client.request import format_curl_command
 
-        setting.streams.line(curl_command(dry.request, setting.program))
+        setting.streams.line(format_curl_command(dry.request, setting.program))
     return OK
 
 

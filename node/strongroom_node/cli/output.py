@@ -3,14 +3,14 @@
 from collections.abc import Callable
 from typing import Any
 
+from strongroom_client.json_text import write_json
+from strongroom_client.request import WARNING_HEADER, escape_markup
+from strongroom_client.response import Body, Response, ResponseEnvelope
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.plain import human_seconds, is_duration_name, plain, quoted_list, wrap
 from strongroom_node.cli.streams import OutputFailed
 from strongroom_node.cli.table import key_value
-from strongroom_node.client.json_text import write_json
-from strongroom_node.client.request import WARNING_HEADER, Reply, escape_markup
-from strongroom_node.client.secret import Body, Secret
 
 Row = tuple[str, str]
 INFINITY = "∞"
@@ -71,13 +71,13 @@ def print_warnings(context: Context, warnings: list[str] | None) -> None:
     context.streams.note()
 
 
-def print_reply_warnings(context: Context, reply: Reply) -> None:
+def print_reply_warnings(context: Context, reply: Response) -> None:
     """Print the warnings of a response that is not printed itself. A 204 has its warning in a header."""
-    secret, header = reply.secret(), reply.headers.get(WARNING_HEADER)
+    secret, header = reply.envelope(), reply.headers.get(WARNING_HEADER)
     print_warnings(context, [header] if header else secret.warnings if secret else None)
 
 
-def print_secret(context: Context, secret: Secret | None) -> int:
+def print_secret(context: Context, secret: ResponseEnvelope | None) -> int:
     """Print the requested field, or the entire secret in the requested format."""
     if secret is None:
         return OK
@@ -85,7 +85,7 @@ def print_secret(context: Context, secret: Secret | None) -> int:
         print_warnings(context, secret.warnings)
         return print_field(context, secret_field(secret, context.flags.text("field")))
     if context.format != "table":
-        return print_value(context, secret.envelope())
+        return print_value(context, secret.to_dict())
     print_warnings(context, secret.warnings)
     rows = secret_rows(secret)
     if rows:
@@ -125,7 +125,7 @@ def nothing_found(context: Context, path: str) -> int:
     return SERVER_ERROR
 
 
-def secret_rows(secret: Secret) -> list[Row]:
+def secret_rows(secret: ResponseEnvelope) -> list[Row]:
     """Return the table rows of a secret: lease, token, wrapping, then the data sorted by key."""
     rows: list[Row] = []
     if secret.lease_duration > 0:
@@ -223,7 +223,7 @@ _WRAP_FIELDS = {
 }
 
 
-def secret_field(secret: Secret, name: str) -> Any:
+def secret_field(secret: ResponseEnvelope, name: str) -> Any:
     """Return the value that `-field` selects, or None if there is none."""
     data = secret.data or {}
     if secret.auth is not None and name in _AUTH_FIELDS:

@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from strongroom_node.client.request import Request
+from strongroom_client.request import Request
 
 CAPABILITIES: Final = {
     "GET": ["read"],

@@ -5,9 +5,9 @@ import os
 from collections.abc import Sequence
 from typing import BinaryIO, NamedTuple, TextIO
 
+from strongroom_client.decoding import decode_document
 from strongroom_node.cli.failures import CommandFailed, UsageFailed
 from strongroom_node.cli.table import fitted, table
-from strongroom_node.client.texts import decode_document
 
 INPUT_BYTES_MAX = 64 * 1024 * 1024
 STDIN = "standard input"

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import yaml
 
-from strongroom_node.client.json_text import Number
+from strongroom_client.json_text import Number
 
 _TEXT: Final = "tag:yaml.org,2002:str"
 _FLOAT: Final = "tag:yaml.org,2002:float"

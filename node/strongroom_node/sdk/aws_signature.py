@@ -1,49 +1,7 @@
-"""Request signing for the AWS Query APIs: STS, IAM and EC2.
+"""AWS Signature Version 4 for extensions. The implementation is shared with the client."""
 
-Source: https://docs.aws.amazon.com/IAM/latest/UserGuide/create-signed-request.html (Signature Version 4)
-"""
+from strongroom_client.aws_signature import ALGORITHM, FORM, AWSKeys, sign_request
 
-import hashlib
-import hmac
-import time
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Final
-from urllib.parse import urlsplit
+__all__ = ["ALGORITHM", "FORM", "AWSKeys", "sign_request", "signed"]
 
-ALGORITHM: Final = "AWS4-HMAC-SHA256"
-FORM: Final = "application/x-www-form-urlencoded; charset=utf-8"
-
-
-@dataclass(frozen=True, slots=True)
-class AWSKeys:
-    """An access key, with a session token if it is a temporary one."""
-
-    access_key: str
-    secret_key: str = field(repr=False)
-    session_token: str = field(default="", repr=False)
-
-
-def signed(
-    keys: AWSKeys, service: str, region: str, url: str, body: bytes, now: float, more: Mapping[str, str] | None = None
-) -> dict[str, str]:
-    """Return all headers of a signed POST to a URL without path or query. Headers in `more` are signed too."""
-    stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
-    headers = {"Content-Type": FORM, "Host": urlsplit(url).netloc, "X-Amz-Date": stamp, **(more or {})}
-    if keys.session_token:
-        headers["X-Amz-Security-Token"] = keys.session_token
-    lines = sorted((name.lower(), " ".join(value.split())) for name, value in headers.items())
-    names = ";".join(name for name, _ in lines)
-    canonical = "\n".join(
-        ("POST", "/", "", *(f"{name}:{value}" for name, value in lines), "", names, hashlib.sha256(body).hexdigest())
-    )
-    scope = f"{stamp[:8]}/{region}/{service}/aws4_request"
-    signature = f"AWS4{keys.secret_key}".encode()
-    for part in (
-        *scope.split("/"),
-        "\n".join((ALGORITHM, stamp, scope, hashlib.sha256(canonical.encode()).hexdigest())),
-    ):
-        signature = hmac.digest(signature, part.encode(), "sha256")
-    credential = f"Credential={keys.access_key}/{scope}"
-    headers["Authorization"] = f"{ALGORITHM} {credential}, SignedHeaders={names}, Signature={signature.hex()}"
-    return headers
+signed = sign_request

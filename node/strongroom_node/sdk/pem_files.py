@@ -1,39 +1,8 @@
-"""Explains why a certificate or key file is unusable; OpenSSL reports only that loading failed."""
+"""Diagnosis of certificate and key files for extensions. The implementation is shared with the client."""
 
-import os
-import re
-from typing import Final
+from strongroom_client.pem_files import CERTIFICATE, KEY, diagnose_pem, diagnose_pem_file
 
-CERTIFICATE: Final = "CERTIFICATE"
-KEY: Final = "PRIVATE KEY"
-_LABEL: Final = re.compile(rb"(?:^|\r)(?:\xef\xbb\xbf)?-----BEGIN ([A-Z0-9 ]+)-----", re.MULTILINE)
-_NAMES: Final = {CERTIFICATE: "certificate", KEY: "private key"}
-_BYTES_MAX: Final = 1 << 20
+__all__ = ["CERTIFICATE", "KEY", "diagnose_pem", "diagnose_pem_file", "fault_in", "fault_of"]
 
-
-def fault_of(path: str | os.PathLike[str], wanted: str) -> str:
-    """Return an error message that starts with the path, or "" if the file holds PEM of the wanted type."""
-    try:
-        with open(path, "rb") as file:  # noqa: PTH123  -- the CLI imports this module, and pathlib adds 5 ms
-            data = file.read(_BYTES_MAX)
-    except OSError as error:
-        return f"{path}: {error.strerror}"
-    return fault_in(data, str(path), wanted)
-
-
-def fault_in(data: bytes, name: str, wanted: str) -> str:
-    """Check bytes that were already read, like `fault_of`. `name` identifies their source."""
-    found = [label.decode() for label in _LABEL.findall(data)]
-    if any(label.endswith(wanted) for label in found):
-        return ""
-    if not data.strip():
-        reason = "it is empty"
-    elif found:
-        reason = f"it holds {found[0]}"
-    elif data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        reason = "it is UTF-16, save it as UTF-8"
-    elif data.startswith(b"\x30"):
-        reason = "it is DER, which openssl turns into PEM"
-    else:
-        reason = f'no line begins with "-----BEGIN {wanted}-----"'
-    return f"{name}: no {_NAMES[wanted]} in PEM: {reason}"
+fault_in = diagnose_pem
+fault_of = diagnose_pem_file

@@ -11,7 +11,7 @@ from typing import Final, TextIO
 import structlog
 import uvloop
 
-from strongroom_node.client.token_helper import TOKEN_FILE, FileTokenHelper, TokenHelperFailed
+from strongroom_node.cli.token_helper import TOKEN_FILE, FileTokenHelper, TokenHelperFailed
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.background import Background

@@ -6,13 +6,13 @@ import json
 import pytest
 from support.fake_vault import Answer, Asked, FakeVault, running_fake
 
+from strongroom_client.settings import Settings
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli import drill_load
 from strongroom_node.cli.commands import drill
 from strongroom_node.cli.drill_load import Figures, Sample, summarize
 from strongroom_node.cli.drill_route import find_reachable_standbys, is_active_node
 from strongroom_node.cli.progress import Progress
-from strongroom_node.client.client import Client
-from strongroom_node.client.settings import Settings
 
 MOUNT = "strongroom-drill/"
 STARTED = {
@@ -146,7 +146,7 @@ def test_a_silence_is_not_measured_through_the_silent_node(strongroom, vault):
 
 
 def test_an_api_address_that_nodes_share_belongs_to_a_load_balancer(vault):
-    client = Client(Settings(address=vault.address))
+    client = SyncClient(Settings(address=vault.address))
     assert is_active_node(client, "n0", {"n0": vault.address, "n1": "http://127.0.0.1:1"})
     assert not is_active_node(client, "n0", {"n0": vault.address, "n1": vault.address})
     assert not is_active_node(client, "n1", {"n0": vault.address, "n1": "http://127.0.0.1:1"})
@@ -155,7 +155,7 @@ def test_an_api_address_that_nodes_share_belongs_to_a_load_balancer(vault):
 def test_a_tls_client_is_never_sent_to_a_plain_address(vault, monkeypatch):
     monkeypatch.setattr("strongroom_node.cli.drill_route._read_cluster_id", lambda *_: "c1")
     addresses = {"n0": "https://127.0.0.1:1", "n1": vault.address, "n2": "https://127.0.0.1:2"}
-    assert find_reachable_standbys(Client(Settings(address=addresses["n0"])), "n0", addresses) == [addresses["n2"]]
+    assert find_reachable_standbys(SyncClient(Settings(address=addresses["n0"])), "n0", addresses) == [addresses["n2"]]
 
 
 @pytest.mark.parametrize(

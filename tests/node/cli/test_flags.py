@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongroom_client.durations import HOUR
 from strongroom_node.cli.failures import UsageFailed
 from strongroom_node.cli.flags import Flag, parse_flags
-from strongroom_node.client.durations import HOUR
 
 FLAGS = (
     Flag("field", ""),

@@ -161,7 +161,7 @@ def test_starting_imports_nothing_heavy() -> None:
     )
     assert not names & HEAVY
     own = {name for name in names if name.startswith("strongroom")}
-    assert not {name for name in own if not name.startswith(("strongroom_node.cli", "strongroom_node.client"))} - {
+    assert not {name for name in own if not name.startswith(("strongroom_node.cli", "strongroom_client"))} - {
         "strongroom_node"
     }
     assert len(own) < 35

@@ -239,7 +239,7 @@ def test_a_wrapped_answer_is_not_taken_for_an_empty_one(strongroom, vault: FakeV
     vault.answer("GET", path, {"request_id": "", "data": None, "wrap_info": {"token": "hvs.w", "ttl": 300}})
     outcome = strongroom(*words, VAULT_WRAP_TTL="5m")
     assert (outcome.code, outcome.out) == (2, "")
-    assert outcome.err.startswith("The answer was wrapped, as -wrap-ttl or VAULT_WRAP_TTL asks")
+    assert outcome.err.startswith("The response was wrapped, as -wrap-ttl or VAULT_WRAP_TTL requests")
 
 
 def test_a_log_that_breaks_off(strongroom, vault: FakeVault, tmp_path: Path) -> None:
@@ -247,11 +247,11 @@ def test_a_log_that_breaks_off(strongroom, vault: FakeVault, tmp_path: Path) -> 
     vault.answer("GET", "sys/monitor", b"4\r\none\n\r\n9\r\ntw", Transfer_Encoding="chunked")
     outcome = strongroom("monitor")
     assert (outcome.code, outcome.out) == (2, "one\n")
-    assert outcome.err == "The log has ended: the server's answer broke off\n"
+    assert outcome.err == "The log has ended: the server's response is truncated\n"
     folder = tmp_path / "bundle"
     targets = ("-target=log", "-target=server-status")
     assert strongroom("debug", "-duration=1s", "-compress=false", f"-output={folder}", *targets).err == ""
-    assert (folder / "vault.log").read_text() == "one\nthe server's answer broke off\n"
+    assert (folder / "vault.log").read_text() == "one\nthe server's response is truncated\n"
 
 
 def test_debug(strongroom, vault: FakeVault, tmp_path: Path) -> None:
@@ -299,7 +299,7 @@ def test_a_bundle_keeps_what_came_before_the_end(
     assert strongroom("debug", *flags).code == 0
     first, *rest = json.loads((folder / "server_status.json").read_text())
     assert first["answer"] == {"sealed": False}
-    assert {answer["errors"][0] for answer in rest} == (set() if end else {"the server's answer broke off"})
+    assert {answer["errors"][0] for answer in rest} == (set() if end else {"the server's response is truncated"})
 
 
 def test_a_bundle_has_no_holes(strongroom, vault: FakeVault, tmp_path: Path) -> None:

@@ -2,6 +2,8 @@
 
 from typing import Any, Final
 
+from strongroom_client.durations import format_duration
+from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.raft import DR_TOKEN
 from strongroom_node.cli.context import Context
@@ -10,8 +12,6 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_secret, print_value
 from strongroom_node.cli.plain import plain
 from strongroom_node.cli.table import key_value
-from strongroom_node.client.durations import format_duration
-from strongroom_node.client.secret import Body
 
 CONFIG_PATH: Final = "sys/storage/raft/autopilot/configuration"
 CONFIG: Final = {
@@ -71,7 +71,7 @@ def _set_config(context: Context) -> int:
             body[name.replace("-", "_")] = format_duration(flags.number(name))
     if flags.given("cleanup-dead-servers"):
         body["cleanup_dead_servers"] = flags.on("cleanup-dead-servers")
-    return print_secret(context, context.call("", "PUT", CONFIG_PATH, body).secret())
+    return print_secret(context, context.call("", "PUT", CONFIG_PATH, body).envelope())
 
 
 def _show_state(context: Context) -> int:

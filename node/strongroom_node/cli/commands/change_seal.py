@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_client.response import Body, Response
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.generate_root import read_share
 from strongroom_node.cli.context import Context
@@ -10,8 +11,6 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value, print_warnings
 from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.table import columns
-from strongroom_node.client.request import Reply
-from strongroom_node.client.secret import Body
 
 _INIT_PATH: Final = "sys/seal-change/init"
 _NOT_STARTED: Final = 'No seal change is in progress. Start one with "{program} operator change-seal -init".'
@@ -37,7 +36,7 @@ def _run_change_seal(context: Context) -> int:
     return _print_status(context, response if flags.on("status") else _submit_key(context, response.data()))
 
 
-def _submit_key(context: Context, status: Body) -> Reply:
+def _submit_key(context: Context, status: Body) -> Response:
     if not status.get("started"):
         raise UsageFailed(_NOT_STARTED.format(program=context.program))
     nonce = context.flags.text("nonce")
@@ -50,7 +49,7 @@ def _submit_key(context: Context, status: Body) -> Reply:
     return context.call("Error submitting the key", "PUT", "sys/seal-change/update", body)
 
 
-def _print_status(context: Context, response: Reply) -> int:
+def _print_status(context: Context, response: Response) -> int:
     status = response.data()
     print_warnings(context, response.json().get("warnings"))
     if context.format != "table":

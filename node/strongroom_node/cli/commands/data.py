@@ -2,6 +2,8 @@
 
 from typing import Any, Final
 
+from strongroom_client.request import WARNING_HEADER, clean_path
+from strongroom_client.response import ResponseEnvelope
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
@@ -10,8 +12,6 @@ from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.output import nothing_found, print_secret, print_value, print_warnings
 from strongroom_node.cli.plain import plain
 from strongroom_node.cli.table import table
-from strongroom_node.client.request import WARNING_HEADER, clean_path
-from strongroom_node.client.secret import Secret
 
 FORCE: Final = Flag("force", "Go on without key=value data.", kind="bool", aliases=("f",))
 DETAILED: Final = Flag("detailed", "Show more about each item, where the path knows more.", kind="bool")
@@ -29,7 +29,7 @@ def _read_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     data = parse_data(context.arguments[1:], context.streams)
     reply = context.call(f"Error reading {path}", "GET", path, query=query_of(data), not_found_ok=True)
-    secret = reply.secret()
+    secret = reply.envelope()
     if secret is None or (reply.status == 404 and secret.data is None and not secret.warnings):
         return nothing_found(context, path)
     if context.format == "raw" and not context.flags.text("field"):
@@ -57,10 +57,10 @@ def _send_data(context: Context, method: str) -> int:
     reply = context.call(f"Error writing data to {path}", method, path, body)
     if ignored := reply.headers.get(WARNING_HEADER):  # a response without a body has its warning in a header
         print_warnings(context, [ignored])
-    return written(context, reply.secret(), path)
+    return written(context, reply.envelope(), path)
 
 
-def written(context: Context, secret: Secret | None, path: str) -> int:
+def written(context: Context, secret: ResponseEnvelope | None, path: str) -> int:
     """Print the response to a write, or a success message if there is none."""
     if secret is None:
         if context.format == "table" and not (context.flags.has("field") and context.flags.text("field")):
@@ -73,10 +73,10 @@ def _delete_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     data = parse_data(context.arguments[1:], context.streams)
     reply = context.call(f"Error deleting {path}", "DELETE", path, query=query_of(data))
-    return deleted(context, reply.secret(), path)
+    return deleted(context, reply.envelope(), path)
 
 
-def deleted(context: Context, secret: Secret | None, path: str) -> int:
+def deleted(context: Context, secret: ResponseEnvelope | None, path: str) -> int:
     """Print the response to a delete, or a success message if it has no content."""
     if secret is not None and (secret.data or secret.auth or secret.wrap_info):
         return print_secret(context, secret)
@@ -99,7 +99,7 @@ def _list_path(context: Context) -> int:
 
 def print_listing(context: Context, path: str, query: dict[str, str | list[str]]) -> int:
     """Fetch and print the keys at a path."""
-    secret = context.call(f"Error listing {path}", "GET", path, query=query, not_found_ok=True).secret()
+    secret = context.call(f"Error listing {path}", "GET", path, query=query, not_found_ok=True).envelope()
     if secret is not None and secret.wrap_info is not None:
         return print_secret(context, secret)
     if secret is None or (_extract_keys(secret) is None and not secret.warnings):
@@ -110,17 +110,17 @@ def print_listing(context: Context, path: str, query: dict[str, str | list[str]]
     return _print_keys(context, secret)
 
 
-def _extract_keys(secret: Secret) -> list[Any] | None:
+def _extract_keys(secret: ResponseEnvelope) -> list[Any] | None:
     """Return the keys of a list response, or None for any other response."""
     keys = (secret.data or {}).get("keys")
     return keys if isinstance(keys, list) else None
 
 
-def _print_keys(context: Context, secret: Secret) -> int:
+def _print_keys(context: Context, secret: ResponseEnvelope) -> int:
     keys = _extract_keys(secret)
     is_detailed = context.flags.has("detailed") and context.flags.on("detailed")
     if context.format != "table" and is_detailed:
-        return print_value(context, secret.envelope())
+        return print_value(context, secret.to_dict())
     print_warnings(context, secret.warnings)
     if context.format != "table":
         return print_value(context, keys)
@@ -150,7 +150,7 @@ def _unwrap_response(context: Context) -> int:
         "Error unwrapping",
         lambda: client.call("PUT", "sys/wrapping/unwrap", body, is_wrapped=False, not_found_ok=True),
     )
-    secret = reply.secret()
+    secret = reply.envelope()
     if secret is None or reply.status == 404:
         context.streams.note("Could not find wrapped response")
         return SERVER_ERROR

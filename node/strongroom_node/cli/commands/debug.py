@@ -10,15 +10,15 @@ from pathlib import Path
 from threading import Thread
 from typing import Any, Final
 
+from strongroom_client.durations import SECOND
+from strongroom_client.errors import APIError, ClientError
+from strongroom_client.sync_client import SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.monitor import FORMATS, SILENCE_SECONDS_MAX
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.plain import wrap
-from strongroom_node.client.client import Client, parts
-from strongroom_node.client.durations import SECOND
-from strongroom_node.client.errors import APIError, ClientError
 
 ASKED: Final = {
     "config": "sys/config/state/sanitized",
@@ -92,7 +92,7 @@ def _join_errors(errors: Iterable[str]) -> str:
 
 
 def _poll_targets(
-    client: Client, records: dict[str, list[dict[str, Any]]], intervals: dict[str, float], duration_seconds: float
+    client: SyncClient, records: dict[str, list[dict[str, Any]]], intervals: dict[str, float], duration_seconds: float
 ) -> None:
     """Poll each target at its interval in seconds, and once more at the end.
 
@@ -111,7 +111,7 @@ def _poll_targets(
         time.sleep(max(min([end, *due_times.values()]) - time.monotonic(), 0))
 
 
-def _query_target(client: Client, path: str, *, is_first: bool) -> dict[str, Any]:
+def _query_target(client: SyncClient, path: str, *, is_first: bool) -> dict[str, Any]:
     now = datetime.now(UTC).isoformat()
     try:
         query = _ANY_STATE if path == "sys/health" else None
@@ -131,12 +131,12 @@ def _start_thread(work: Callable[..., None], *arguments: object) -> Thread:
     return thread
 
 
-def _follow_log(client: Client, file: Path, style: str, refused: dict[str, str]) -> None:
+def _follow_log(client: SyncClient, file: Path, style: str, refused: dict[str, str]) -> None:
     query = {"log_level": "debug", "log_format": style}
     with file.open("wb", buffering=0) as log:
         try:
-            with client.open("GET", "sys/monitor", query=query, patience_seconds=SILENCE_SECONDS_MAX) as lines:
-                for line in parts(lines.readline):
+            with client.open("GET", "sys/monitor", query=query, timeout_seconds=SILENCE_SECONDS_MAX) as lines:
+                for line in iter_chunks(lines.readline):
                     log.write(line)
         except (ClientError, OSError) as error:
             log.write(f"{error}\n".encode())
@@ -144,7 +144,7 @@ def _follow_log(client: Client, file: Path, style: str, refused: dict[str, str])
                 refused["log"] = _join_errors(error.errors)
 
 
-def _save_profiles(client: Client, folder: Path, duration_seconds: float, refused: dict[str, str]) -> None:
+def _save_profiles(client: SyncClient, folder: Path, duration_seconds: float, refused: dict[str, str]) -> None:
     """Save the server's goroutine, heap and CPU profiles."""
     seconds = int(min(max(duration_seconds, 1.0), _PROFILE_SECONDS_MAX))
     for name, query in (("goroutine", {}), ("heap", {}), ("profile", {"seconds": str(seconds)})):

@@ -6,6 +6,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from strongroom_client.durations import SECOND
+from strongroom_client.errors import APIError, ClientError
+from strongroom_client.response import Body
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.drill_load import TIMEOUT_SECONDS, Load
@@ -15,10 +19,6 @@ from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import Progress
-from strongroom_node.client.client import Client
-from strongroom_node.client.durations import SECOND
-from strongroom_node.client.errors import APIError, ClientError
-from strongroom_node.client.secret import Body
 
 PATH: Final = "sys/drill"
 FAILED: Final = 1
@@ -97,7 +97,7 @@ def _build_request(context: Context) -> Body:
     return {"kind": kind, "seconds": seconds}
 
 
-def _plan_and_run(context: Context, client: Client, request: Body) -> int:
+def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
     status = context.attempt("Error planning the drill", lambda: client.call("GET", PATH)).data()
     if not status["ready"]:
         raise CommandFailed(f"Drill rejected: {status['reason']}.")
@@ -136,7 +136,7 @@ def _plan_and_run(context: Context, client: Client, request: Body) -> int:
     return OK if report["passed"] else FAILED
 
 
-def _check_capabilities(client: Client, mount: str) -> None:
+def _check_capabilities(client: SyncClient, mount: str) -> None:
     """Reject a token that could cause the failover but not measure it."""
     try:
         response = client.call("POST", "sys/capabilities-self", {"paths": [f"{mount}key-0"]})
@@ -147,7 +147,7 @@ def _check_capabilities(client: Client, mount: str) -> None:
         raise CommandFailed(f"The token cannot use the drill's temporary mount. It needs this policy:\n\n{POLICY}")
 
 
-def _choose_clients(context: Context, client: Client, request: Body, status: Body) -> list[Client]:
+def _choose_clients(context: Context, client: SyncClient, request: Body, status: Body) -> list[SyncClient]:
     """Create a client for each address of the load. Raises ClientError if a `-via` address does not work."""
     client = client.with_settings(timeout_seconds=TIMEOUT_SECONDS, retries_max=0)
     if addresses := context.flags.many("via"):
@@ -176,7 +176,7 @@ def _format_plan(plan: Body) -> str:
     )
 
 
-def _measure_failover(context: Context, clients: Sequence[Client], drill: Body, max_gap_seconds: float) -> Body:
+def _measure_failover(context: Context, clients: Sequence[SyncClient], drill: Body, max_gap_seconds: float) -> Body:
     """Keep the cluster under load until the drill is over, verify the writes, and build the report."""
     load = Load(clients, drill["mount"])
     with Progress(context.streams.stderr) as progress:
@@ -186,7 +186,7 @@ def _measure_failover(context: Context, clients: Sequence[Client], drill: Body, 
     return build_report(drill, load, verification, max_gap_seconds)
 
 
-def _wait_for_outcome(clients: Sequence[Client], drill: Body, load: Load, progress: Progress) -> Body:
+def _wait_for_outcome(clients: Sequence[SyncClient], drill: Body, load: Load, progress: Progress) -> Body:
     """Poll until the drill is over and requests succeed again, or until the deadline. Return its last state."""
     pollers = itertools.cycle([client.with_settings(timeout_seconds=POLL_TIMEOUT_SECONDS) for client in clients])
     fault_time = load.start_time + drill["warmup_seconds"]
@@ -206,7 +206,7 @@ def _wait_for_outcome(clients: Sequence[Client], drill: Body, load: Load, progre
     return drill
 
 
-def _poll_drill(client: Client, drill: Body) -> Body:
+def _poll_drill(client: SyncClient, drill: Body) -> Body:
     with suppress(ClientError):
         latest: Body | None = client.call("GET", PATH).data().get("latest")
         if latest and latest["id"] == drill["id"]:
@@ -214,7 +214,7 @@ def _poll_drill(client: Client, drill: Body) -> Body:
     return drill
 
 
-def _remove_drill_mount(context: Context, client: Client, drill: Body) -> None:
+def _remove_drill_mount(context: Context, client: SyncClient, drill: Body) -> None:
     """Remove the temporary mount, or report when the cluster will remove it."""
     try:
         client.call("DELETE", PATH)

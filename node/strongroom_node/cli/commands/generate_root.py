@@ -5,6 +5,7 @@ import string
 from base64 import b64decode
 from typing import Any, Final
 
+from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.pgp_keys import read_key
 from strongroom_node.cli.context import Context
@@ -14,7 +15,6 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.streams import NotTerminal
 from strongroom_node.cli.table import columns
-from strongroom_node.client.secret import Body
 
 OTP_LENGTH_DEFAULT: Final = 28
 STATUS_KEYS: Final = (

@@ -3,6 +3,7 @@
 from base64 import b64decode
 from typing import Any, Final
 
+from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.pgp_keys import read_key, read_keys
 from strongroom_node.cli.context import Context
@@ -10,7 +11,6 @@ from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_once, print_value, print_warnings
 from strongroom_node.cli.plain import wrap
-from strongroom_node.client.secret import Body
 
 SHARES_DEFAULT: Final = 5
 THRESHOLD_DEFAULT: Final = 3
@@ -42,7 +42,7 @@ NO_ROOT_TOKEN: Final = (
 def _run_init(context: Context) -> int:
     if context.flags.on("status"):
         return _print_init_status(context)
-    seal = context.call("", "GET", "sys/seal-status", is_certain=True).data()
+    seal = context.call("", "GET", "sys/seal-status", ignore_dry_run=True).data()
     is_auto = bool(seal.get("recovery_seal"))
     body = request_body(context, is_auto=is_auto)
     response = context.call("Error initializing", "PUT", "sys/init", body).data()

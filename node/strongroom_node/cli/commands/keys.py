@@ -3,6 +3,7 @@
 from datetime import datetime
 from typing import Final
 
+from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK
@@ -10,7 +11,6 @@ from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.plain import plain
 from strongroom_node.cli.table import columns
-from strongroom_node.client.secret import Body
 
 
 def _read_key_status(context: Context) -> Body:

@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from strongroom_client.response import Body, ResponseEnvelope, sort_keys
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.commands.data import print_listing, written
 from strongroom_node.cli.commands.kv_path import MOUNT, KVPath, resolve
@@ -18,7 +19,6 @@ from strongroom_node.cli.output import (
 )
 from strongroom_node.cli.plain import human_seconds, is_duration_name, plain
 from strongroom_node.cli.table import banner, key_value, map_banner
-from strongroom_node.client.secret import Body, Secret, sort_keys
 
 _SECTION: Final = "Common Options"
 
@@ -53,7 +53,7 @@ def _get_secret(context: Context) -> int:
     is_versioned = kv.version == 2
     path = kv.under("data") if is_versioned else kv.plain
     query: dict[str, str | list[str]] = {"version": str(version)} if is_versioned and version > 0 else {}
-    secret = context.call(f"Error reading {path}", "GET", path, query=query, not_found_ok=True).secret()
+    secret = context.call(f"Error reading {path}", "GET", path, query=query, not_found_ok=True).envelope()
     if secret is None or (secret.data is None and secret.wrap_info is None):
         print_warnings(context, secret.warnings if secret is not None else None)
         return no_such_version(context, kv, version) if query else nothing_found(context, path)
@@ -64,7 +64,7 @@ def _get_secret(context: Context) -> int:
     return _print_versioned(context, path, secret)
 
 
-def _print_unversioned(context: Context, secret: Secret) -> int:
+def _print_unversioned(context: Context, secret: ResponseEnvelope) -> int:
     if context.flags.text("field") or context.format != "table":
         return print_secret(context, secret)
     print_warnings(context, secret.warnings)
@@ -72,7 +72,7 @@ def _print_unversioned(context: Context, secret: Secret) -> int:
     return OK
 
 
-def _print_versioned(context: Context, path: str, secret: Secret) -> int:
+def _print_versioned(context: Context, path: str, secret: ResponseEnvelope) -> int:
     body = secret.data or {}
     data = body.get("data")
     if field := context.flags.text("field"):
@@ -80,7 +80,7 @@ def _print_versioned(context: Context, path: str, secret: Secret) -> int:
         fields = sort_keys(data) if isinstance(data, dict) else {}
         return print_field(context, fields.get(field, fields or None if field == "data" else None))
     if context.format != "table":
-        return print_value(context, secret.envelope())
+        return print_value(context, secret.to_dict())
     print_warnings(context, secret.warnings)
     print_path(context, "Secret Path", path)
     metadata = body.get("metadata")
@@ -101,7 +101,7 @@ def _put_secret(context: Context) -> int:
         kv.refuse_versions("cas")
     if kv.version != 2:
         return written(
-            context, context.call(f"Error writing data to {kv.plain}", "PUT", kv.plain, data).secret(), kv.plain
+            context, context.call(f"Error writing data to {kv.plain}", "PUT", kv.plain, data).envelope(), kv.plain
         )
     options: Body = {}
     if context.flags.number("cas") > -1:
@@ -115,7 +115,7 @@ def _write_version(context: Context, kv: KVPath, body: Body) -> int:
         reply = context.call(f"Error writing data to {path}", "PUT", path, body)
     except CommandFailed as error:
         raise _add_current_version(context, kv, error) from error.__cause__
-    return print_version(context, path, reply.secret())
+    return print_version(context, path, reply.envelope())
 
 
 def _add_current_version(context: Context, kv: KVPath, error: CommandFailed) -> CommandFailed:
@@ -129,7 +129,7 @@ def _add_current_version(context: Context, kv: KVPath, error: CommandFailed) -> 
     return CommandFailed(f"{error}\n\nThe present version is {plain(data.get('current_version'))}.", error.code)
 
 
-def print_version(context: Context, path: str, secret: Secret | None) -> int:
+def print_version(context: Context, path: str, secret: ResponseEnvelope | None) -> int:
     """Print the response to a versioned write: the path and the version's metadata."""
     if secret is None:
         return written(context, None, path)
@@ -171,17 +171,17 @@ def _send_merge_patch(context: Context, kv: KVPath, data: Body, *, is_only: bool
         if error.found_nothing:
             return nothing_found(context, path)
         raise _add_current_version(context, kv, error) from error.__cause__
-    return print_version(context, path, reply.secret())
+    return print_version(context, path, reply.envelope())
 
 
-def pre_read(context: Context, path: str, version: int = 0) -> Secret | None:
+def pre_read(context: Context, path: str, version: int = 0) -> ResponseEnvelope | None:
     """Read a version's data and metadata in preparation for a write. A 404 is returned, not raised."""
     client = context.client()
     query: dict[str, str | list[str]] = {"version": str(version)} if version else {}
     return context.attempt(
         f"Error doing pre-read at {path}",
-        lambda: client.call("GET", path, query=query, is_certain=True, is_wrapped=False, not_found_ok=True),
-    ).secret()
+        lambda: client.call("GET", path, query=query, ignore_dry_run=True, is_wrapped=False, not_found_ok=True),
+    ).envelope()
 
 
 def _read_then_write(context: Context, kv: KVPath, data: Body) -> int:

@@ -2,6 +2,9 @@
 
 from typing import Final
 
+from strongroom_client.durations import format_duration
+from strongroom_client.json_text import write_json
+from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.data import deleted, written
 from strongroom_node.cli.commands.kv import print_block, print_path
@@ -10,9 +13,6 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import nothing_found, print_secret, print_value, print_warnings
-from strongroom_node.client.durations import format_duration
-from strongroom_node.client.json_text import write_json
-from strongroom_node.client.secret import Body
 
 _SECTION: Final = "Common Options"
 SETTINGS: Final = (
@@ -32,13 +32,13 @@ def _resolve_versioned_path(context: Context) -> KVPath:
 
 def _get_metadata(context: Context) -> int:
     path = _resolve_versioned_path(context).under("metadata")
-    secret = context.call(f"Error reading {path}", "GET", path, not_found_ok=True).secret()
+    secret = context.call(f"Error reading {path}", "GET", path, not_found_ok=True).envelope()
     if secret is None or (secret.data is None and secret.wrap_info is None):
         return nothing_found(context, path)
     if secret.wrap_info is not None:
         return print_secret(context, secret)
     if context.format != "table":
-        return print_value(context, secret.envelope())
+        return print_value(context, secret.to_dict())
     print_warnings(context, secret.warnings)
     data = dict(secret.data or {})
     versions = data.pop("versions", None)
@@ -75,7 +75,7 @@ def _collect_settings(context: Context) -> Body:
 
 def _put_metadata(context: Context) -> int:
     path = _resolve_versioned_path(context).under("metadata")
-    secret = context.call(f"Error writing data to {path}", "PUT", path, _collect_settings(context)).secret()
+    secret = context.call(f"Error writing data to {path}", "PUT", path, _collect_settings(context)).envelope()
     return written(context, secret, path)
 
 
@@ -91,12 +91,12 @@ def _patch_metadata(context: Context) -> int:
         if error.found_nothing:
             return nothing_found(context, path)
         raise
-    return written(context, reply.secret(), path)
+    return written(context, reply.envelope(), path)
 
 
 def _delete_metadata(context: Context) -> int:
     path = _resolve_versioned_path(context).under("metadata")
-    return deleted(context, context.call(f"Error deleting {path}", "DELETE", path).secret(), path)
+    return deleted(context, context.call(f"Error deleting {path}", "DELETE", path).envelope(), path)
 
 
 GET: Final = Command(

@@ -2,11 +2,11 @@
 
 from typing import Final, NamedTuple
 
+from strongroom_client.request import clean_path
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.engines import visible_engines, what_was_meant
 from strongroom_node.cli.failures import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
-from strongroom_node.client.request import clean_path
 
 MOUNT: Final = Flag(
     "mount",
@@ -62,7 +62,7 @@ def mount_of(context: Context, path: str) -> tuple[str, int]:
     Raises CommandFailed if the server returns another error or is unreachable.
     """
     try:
-        data = context.call("", "GET", f"sys/internal/ui/mounts/{path}", is_certain=True, is_wrapped=False).data()
+        data = context.call("", "GET", f"sys/internal/ui/mounts/{path}", ignore_dry_run=True, is_wrapped=False).data()
     except CommandFailed as error:
         if error.status == 404:
             return "", 1

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_client.request import clean_path
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.data import deleted, written
 from strongroom_node.cli.commands.kv import no_such_version, pre_read
@@ -10,7 +11,6 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.output import nothing_found, print_secret
-from strongroom_node.client.request import clean_path
 
 VERSIONS: Final = Flag(
     "versions",
@@ -36,7 +36,7 @@ def _delete_versions(context: Context) -> int:
     else:
         path = kv.under("data") if kv.version == 2 else kv.plain
         reply = context.call(f"Error deleting {path}", "DELETE", path)
-    return deleted(context, reply.secret(), path)
+    return deleted(context, reply.envelope(), path)
 
 
 def _undelete_versions(context: Context) -> int:
@@ -55,7 +55,7 @@ def _update_versions(context: Context, verb: str, title: str) -> int:
     if kv.version != 2:
         raise UsageFailed(f"{title} not supported on KV Version 1")
     path = kv.under(verb)
-    secret = context.call(f"Error writing data to {path}", "PUT", path, {"versions": versions}).secret()
+    secret = context.call(f"Error writing data to {path}", "PUT", path, {"versions": versions}).envelope()
     return written(context, secret, path)
 
 
@@ -83,7 +83,7 @@ def _roll_back_secret(context: Context) -> int:
     if not isinstance(data, dict):
         return no_such_version(context, kv, version)
     write = {"data": data, "options": {"cas": metadata["version"]}}
-    secret = context.call(f"Error writing data to {path}", "PUT", path, write).secret()
+    secret = context.call(f"Error writing data to {path}", "PUT", path, write).envelope()
     return print_secret(context, secret)
 
 

@@ -2,12 +2,12 @@
 
 from typing import Final
 
+from strongroom_client.durations import SECOND
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_secret
-from strongroom_node.client.durations import SECOND
 
 
 def _require_lease_id(context: Context) -> str:
@@ -19,7 +19,7 @@ def _require_lease_id(context: Context) -> str:
 def _look_up_lease(context: Context) -> int:
     lease = _require_lease_id(context)
     reply = context.call(f"error looking up lease id {lease}", "PUT", "sys/leases/lookup", {"lease_id": lease})
-    return print_secret(context, reply.secret())
+    return print_secret(context, reply.envelope())
 
 
 def _renew_lease(context: Context) -> int:
@@ -30,7 +30,7 @@ def _renew_lease(context: Context) -> int:
             raise UsageFailed(f"Invalid increment: {context.arguments[1]}")
         increment = int(context.arguments[1])
     body = {"increment": increment, "lease_id": lease}
-    return print_secret(context, context.call(f"Error renewing {lease}", "PUT", "sys/leases/renew", body).secret())
+    return print_secret(context, context.call(f"Error renewing {lease}", "PUT", "sys/leases/renew", body).envelope())
 
 
 def _revoke_lease(context: Context) -> int:

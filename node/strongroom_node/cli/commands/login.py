@@ -2,6 +2,10 @@
 
 from typing import Final
 
+from strongroom_client.environment import variable
+from strongroom_client.errors import ClientError
+from strongroom_client.response import ResponseEnvelope
+from strongroom_client.sync_client import DryRun, SyncClient
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.commands import login_mfa
 from strongroom_node.cli.commands.credentials import Credentials, LoginFailed
@@ -12,10 +16,6 @@ from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed, UsageF
 from strongroom_node.cli.flags import OUTPUT, Flag
 from strongroom_node.cli.output import print_secret, secret_field
 from strongroom_node.cli.plain import wrap
-from strongroom_node.client.client import Client, DryRun
-from strongroom_node.client.environment import variable
-from strongroom_node.client.errors import ClientError
-from strongroom_node.client.secret import Secret
 
 UNKNOWN_METHOD: Final = (
     'Unknown auth method: {method}. Use "{program} auth list" to see the complete list of auth methods. '
@@ -92,13 +92,13 @@ def _parse_credentials(context: Context, method: str) -> Credentials:
     )
 
 
-def _unwrap_login(client: Client, secret: Secret) -> Secret | None:
+def _unwrap_login(client: SyncClient, secret: ResponseEnvelope) -> ResponseEnvelope | None:
     """Unwrap a wrapped login response, so that the client token can be stored."""
     token = str((secret.wrap_info or {}).get("token") or "")
-    return client.with_token(token).call("PUT", "sys/wrapping/unwrap").secret()
+    return client.with_token(token).call("PUT", "sys/wrapping/unwrap").envelope()
 
 
-def _store_token(context: Context, secret: Secret) -> bool:
+def _store_token(context: Context, secret: ResponseEnvelope) -> bool:
     """Store the token with the token helper. On failure, print the error and return False."""
     token = str((secret.auth or {}).get("client_token") or "")
     if not token:
@@ -114,7 +114,7 @@ def _store_token(context: Context, secret: Secret) -> bool:
     return True
 
 
-def _print_login(context: Context, secret: Secret, *, is_token_only: bool, is_stored: bool | None) -> int:
+def _print_login(context: Context, secret: ResponseEnvelope, *, is_token_only: bool, is_stored: bool | None) -> int:
     """Print the result of a login. `is_stored` is None if a storage failure has already been reported."""
     if is_token_only:
         context.streams.raw(str(secret_field(secret, "token" if secret.auth else "wrapping_token") or ""))

@@ -5,21 +5,21 @@ import time
 from base64 import b64encode
 from typing import Final
 
+from strongroom_client.aws_signature import AWSKeys, sign_request
+from strongroom_client.response import ResponseEnvelope
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.credentials import Credentials, LoginFailed
-from strongroom_node.client.client import Client
-from strongroom_node.client.secret import Secret
-from strongroom_node.sdk.aws_signature import AWSKeys, signed
 
 QUESTION: Final = b"Action=GetCallerIdentity&Version=2011-06-15"
 
 
-def authenticate(client: Client, credentials: Credentials) -> Secret | None:
+def authenticate(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     """Sign a GetCallerIdentity request and log in with it."""
     values, region = credentials.values, credentials.values.get("region") or "us-east-1"
     host = "sts.amazonaws.com" if region == "us-east-1" else f"sts.{region}.amazonaws.com"
     url = f"https://{host}{'.cn' if region.startswith('cn-') else ''}/"
     more = {"X-Vault-AWS-IAM-Server-ID": values["header_value"]} if values.get("header_value") else {}
-    headers = signed(_find_aws_keys(credentials), "sts", region, url, QUESTION, time.time(), more)
+    headers = sign_request(_find_aws_keys(credentials), "sts", region, url, QUESTION, time.time(), more)
     body = {
         "role": values.get("role", ""),
         "iam_http_request_method": "POST",
@@ -27,7 +27,7 @@ def authenticate(client: Client, credentials: Credentials) -> Secret | None:
         "iam_request_body": b64encode(QUESTION).decode(),
         "iam_request_headers": b64encode(json.dumps(headers).encode()).decode(),
     }
-    return client.call("PUT", f"auth/{credentials.path}/login", body).secret()
+    return client.call("PUT", f"auth/{credentials.path}/login", body).envelope()
 
 
 def _find_aws_keys(credentials: Credentials) -> AWSKeys:

@@ -3,23 +3,23 @@
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from strongroom_client.errors import APIError
+from strongroom_client.response import Body, ResponseEnvelope
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.credentials import Credentials, LoginFailed
-from strongroom_node.client.client import Client
-from strongroom_node.client.errors import APIError
-from strongroom_node.client.secret import Body, Secret
 
 
 class Method(NamedTuple):
     """An auth method's login function and help text."""
 
-    authenticate: Callable[[Client, Credentials], Secret | None]
+    authenticate: Callable[[SyncClient, Credentials], ResponseEnvelope | None]
     help: str
 
 
 PASSWORD: Final = "Password (will be hidden): "
 
 
-def _log_in_with_token(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_token(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     token = credentials.secret("token", "Token (will be hidden): ").strip()
     if not token:
         raise LoginFailed("missing token")
@@ -32,7 +32,7 @@ def _log_in_with_token(client: Client, credentials: Credentials) -> Secret | Non
     return token_secret({**reply.data(), "id": token})
 
 
-def token_secret(data: Body) -> Secret:
+def token_secret(data: Body) -> ResponseEnvelope:
     """Convert a token's lookup data to the form of a login response."""
     auth: Body = {
         "client_token": data.get("id"),
@@ -47,7 +47,7 @@ def token_secret(data: Body) -> Secret:
         "renewable": data.get("renewable") is True,
         "mfa_requirement": None,
     }
-    return Secret("", "", 0, False, None, None, auth, None)
+    return ResponseEnvelope("", "", 0, False, None, None, auth, None)
 
 
 def _merge_policies(data: Body) -> list[str]:
@@ -58,7 +58,7 @@ def _merge_policies(data: Body) -> list[str]:
     return sorted(names)
 
 
-def _log_in_with_password(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_password(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     username = credentials.need("username").lower() if credentials.path == "userpass" else credentials.need("username")
     body = {"password": credentials.secret("password", PASSWORD)}
     passcode = credentials.values.get("passcode") or credentials.values.get("totp")
@@ -67,48 +67,48 @@ def _log_in_with_password(client: Client, credentials: Credentials) -> Secret | 
     for name in ("method", "provider"):
         if credentials.values.get(name):
             body[name] = credentials.values[name]
-    return client.call("PUT", f"auth/{credentials.path}/login/{username}", body).secret()
+    return client.call("PUT", f"auth/{credentials.path}/login/{username}", body).envelope()
 
 
-def _log_in_with_ldap(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_ldap(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     named = credentials.values.get("username") or credentials.environment.get("LOGNAME") or ""
     named = named or credentials.environment.get("USER", "")
     return _log_in_with_password(client, credentials._replace(values={**credentials.values, "username": named}))
 
 
-def _log_in_with_github(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_github(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     found = credentials.values.get("token") or credentials.environment.get("VAULT_AUTH_GITHUB_TOKEN", "")
     given = credentials._replace(values={**credentials.values, "token": found})
     token = given.secret("token", "GitHub Personal Access Token (will be hidden): ")
-    return client.call("PUT", f"auth/{credentials.path}/login", {"token": token}).secret()
+    return client.call("PUT", f"auth/{credentials.path}/login", {"token": token}).envelope()
 
 
-def _log_in_with_cert(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_cert(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     body = {"name": credentials.values["name"]} if credentials.values.get("name") else {}
-    return client.call("PUT", f"auth/{credentials.path}/login", body).secret()
+    return client.call("PUT", f"auth/{credentials.path}/login", body).envelope()
 
 
-def _log_in_with_approle(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_approle(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     body = {"role_id": credentials.need("role_id")}
     if credentials.values.get("secret_id"):
         body["secret_id"] = credentials.values["secret_id"]
-    return client.call("PUT", f"auth/{credentials.path}/login", body).secret()
+    return client.call("PUT", f"auth/{credentials.path}/login", body).envelope()
 
 
-def _log_in_with_jwt(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_jwt(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     body = {"jwt": credentials.secret("jwt", "JWT (will be hidden): ")}
     if credentials.values.get("role"):
         body["role"] = credentials.values["role"]
-    return client.call("PUT", f"auth/{credentials.path}/login", body).secret()
+    return client.call("PUT", f"auth/{credentials.path}/login", body).envelope()
 
 
-def _log_in_with_aws(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_aws(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     from strongroom_node.cli.commands.login_aws import authenticate  # only this method needs request signing
 
     return authenticate(client, credentials)
 
 
-def _log_in_with_oidc(client: Client, credentials: Credentials) -> Secret | None:
+def _log_in_with_oidc(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     from strongroom_node.cli.commands.login_oidc import authenticate  # only this method needs a listener
 
     return authenticate(client, credentials)

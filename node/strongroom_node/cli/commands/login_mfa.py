@@ -2,12 +2,12 @@
 
 from typing import Any, Final
 
+from strongroom_client.response import ResponseEnvelope
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.credentials import Ask
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.plain import wrap
 from strongroom_node.cli.streams import NotTerminal
-from strongroom_node.client.client import Client
-from strongroom_node.client.secret import Secret
 
 STILL_NEEDED: Final = (
     "The login needs a second factor before there is a token. Send mfa_request_id with a passcode for one method of "
@@ -16,7 +16,7 @@ STILL_NEEDED: Final = (
 _ASKING: Final = "The server asks for the confirmation now: answer on your device."
 
 
-def finish(context: Context, client: Client, secret: Secret, ask: Ask | None) -> Secret | None:
+def finish(context: Context, client: SyncClient, secret: ResponseEnvelope, ask: Ask | None) -> ResponseEnvelope | None:
     """Complete a login's MFA requirement interactively, and return the response with the token.
 
     Return `secret` unchanged if it needs no MFA, if no passcode can be obtained, or if a constraint offers several
@@ -30,7 +30,7 @@ def finish(context: Context, client: Client, secret: Secret, ask: Ask | None) ->
         context.streams.note(wrap(STILL_NEEDED, 0) + "\n")
         return secret
     body = {"mfa_request_id": requirement.get("mfa_request_id"), "mfa_payload": payload}
-    return client.call("PUT", "sys/mfa/validate", body).secret()
+    return client.call("PUT", "sys/mfa/validate", body).envelope()
 
 
 def _prompt_for_passcodes(context: Context, methods: list[dict[str, Any]], ask: Ask | None) -> dict[str, list[str]]:
@@ -52,7 +52,7 @@ def _prompt_for_passcodes(context: Context, methods: list[dict[str, Any]], ask: 
     return payload
 
 
-def is_unfinished(secret: Secret) -> bool:
+def is_unfinished(secret: ResponseEnvelope) -> bool:
     """Return whether the login still requires a second factor."""
     return bool((secret.auth or {}).get("mfa_requirement"))
 

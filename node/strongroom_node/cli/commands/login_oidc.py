@@ -12,9 +12,9 @@ from socketserver import TCPServer, ThreadingMixIn
 from typing import Final
 from urllib.parse import parse_qs, urlsplit
 
+from strongroom_client.response import ResponseEnvelope
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.credentials import Credentials, LoginFailed
-from strongroom_node.client.client import Client
-from strongroom_node.client.secret import Secret
 
 PORT: Final = "8250"
 WAIT_SECONDS_MAX: Final = 600.0
@@ -86,7 +86,7 @@ class _Handler(BaseHTTPRequestHandler):
         """Suppress request logging, because the URL contains the authorization code."""
 
 
-def authenticate(client: Client, credentials: Credentials) -> Secret | None:
+def authenticate(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     """Start the listener, send the browser to the provider, and log in with the callback. Raises LoginFailed."""
     values = credentials.values
     try:
@@ -109,13 +109,13 @@ def authenticate(client: Client, credentials: Credentials) -> Secret | None:
     return _complete_login(client, f"{path}/callback", answer, nonce)
 
 
-def _complete_login(client: Client, path: str, answer: dict[str, str], nonce: str) -> Secret | None:
+def _complete_login(client: SyncClient, path: str, answer: dict[str, str], nonce: str) -> ResponseEnvelope | None:
     if "error" in answer:
         raise LoginFailed(f"the provider refused: {answer['error'][:100]!r}")
     query = {"state": answer["state"], "code": answer.get("code", ""), "client_nonce": nonce}
     if answer["method"] == "POST":
         client.call("POST", path, {**query, "id_token": answer.get("id_token", "")}, is_wrapped=False)
-    return client.call("GET", path, query=query).secret()
+    return client.call("GET", path, query=query).envelope()
 
 
 def _open_browser(url: str, credentials: Credentials) -> bool:

@@ -2,12 +2,12 @@
 
 from typing import Final
 
+from strongroom_client.errors import ClientError, ResponseInvalid
+from strongroom_client.sync_client import DryRun, iter_chunks
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
-from strongroom_node.client.client import DryRun, parts
-from strongroom_node.client.errors import ClientError, ReplyInvalid
 
 LEVELS: Final = ("trace", "debug", "info", "warn", "error")
 FORMATS: Final = ("standard", "json")
@@ -23,13 +23,13 @@ def _stream_log(context: Context) -> int:
         raise UsageFailed(f"{style} is an unknown log format. Valid log formats are: [{' '.join(FORMATS)}]")
     query = {"log_level": level, "log_format": style}
     try:
-        with context.client().open("GET", "sys/monitor", query=query, patience_seconds=SILENCE_SECONDS_MAX) as response:
-            for line in parts(response.readline):
+        with context.client().open("GET", "sys/monitor", query=query, timeout_seconds=SILENCE_SECONDS_MAX) as response:
+            for line in iter_chunks(response.readline):
                 context.streams.write(line.decode("utf-8", "replace"))
                 context.streams.flush()
     except DryRun:
         raise
-    except ReplyInvalid as error:
+    except ResponseInvalid as error:
         raise CommandFailed(f"The log has ended: {error}") from error
     except ClientError as error:
         raise CommandFailed(f"Error starting monitor: {error}") from error

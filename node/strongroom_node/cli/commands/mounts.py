@@ -3,15 +3,15 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from strongroom_client.durations import SECOND, format_duration
+from strongroom_client.errors import ClientError
+from strongroom_client.response import Body
+from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.plain import plain
-from strongroom_node.client.client import DryRun
-from strongroom_node.client.durations import SECOND, format_duration
-from strongroom_node.client.errors import ClientError
-from strongroom_node.client.secret import Body
 
 CONFIG_KEYS: Final = ("default_lease_ttl", "max_lease_ttl", "force_no_cache")
 MOUNT_KEYS: Final[Body] = {

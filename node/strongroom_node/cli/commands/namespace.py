@@ -2,13 +2,13 @@
 
 from typing import Final
 
+from strongroom_client.request import clean_path
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.data import print_listing
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.output import print_secret, print_value
-from strongroom_node.client.request import clean_path
 
 METADATA: Final = Flag("custom-metadata", "A key=value note. May be repeated.", kind="key=value")
 
@@ -17,9 +17,9 @@ def _create_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0])
     body = {"custom_metadata": context.flags.pairs("custom-metadata")}
     reply = context.call("Error creating namespace", "PUT", f"sys/namespaces/{path}", body)
-    secret = reply.secret()
+    secret = reply.envelope()
     if secret is None or secret.data is None:
-        secret = context.call("Error reading namespace", "GET", f"sys/namespaces/{path}").secret()
+        secret = context.call("Error reading namespace", "GET", f"sys/namespaces/{path}").envelope()
     return print_secret(context, secret)
 
 
@@ -28,7 +28,7 @@ def _patch_namespace(context: Context) -> int:
     notes: dict[str, str | None] = {**context.flags.pairs("custom-metadata")}
     notes.update(dict.fromkeys(context.flags.many("remove-custom-metadata")))
     reply = context.call("Error patching namespace", "PATCH", f"sys/namespaces/{path}", {"custom_metadata": notes})
-    return print_secret(context, reply.secret())
+    return print_secret(context, reply.envelope())
 
 
 def _delete_namespace(context: Context) -> int:
@@ -52,7 +52,7 @@ def _list_namespaces(context: Context) -> int:
 
 def _look_up_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0])
-    secret = context.call("Error looking up namespace", "GET", f"sys/namespaces/{path}", not_found_ok=True).secret()
+    secret = context.call("Error looking up namespace", "GET", f"sys/namespaces/{path}", not_found_ok=True).envelope()
     if secret is None or secret.data is None:
         raise CommandFailed("Namespace not found")
     return print_secret(context, secret)
@@ -71,10 +71,10 @@ def _call_api_lock(context: Context, verb: str, body: dict[str, str]) -> int:
     path = f"sys/namespaces/api-lock/{verb}"
     if context.arguments:
         path += f"/{clean_path(context.arguments[0])}"
-    secret = context.call(f"Error {verb}ing namespace", "PUT", path, body).secret()
+    secret = context.call(f"Error {verb}ing namespace", "PUT", path, body).envelope()
     if secret is None:
         return OK
-    return print_secret(context, secret) if context.format == "table" else print_value(context, secret.envelope())
+    return print_secret(context, secret) if context.format == "table" else print_value(context, secret.to_dict())
 
 
 CREATE: Final = Command(

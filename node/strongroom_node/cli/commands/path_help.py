@@ -2,12 +2,12 @@
 
 from typing import Final
 
+from strongroom_client.request import clean_path, encode_json
+from strongroom_client.response import sort_keys
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK
 from strongroom_node.cli.flags import FORMAT
-from strongroom_node.client.request import clean_path, encode_json
-from strongroom_node.client.secret import sort_keys
 
 
 def _print_path_help(context: Context) -> int:

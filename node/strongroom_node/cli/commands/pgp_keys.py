@@ -3,8 +3,8 @@
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
 
+from strongroom_client.decoding import decode_document, detect_bom
 from strongroom_node.cli.failures import UsageFailed
-from strongroom_node.client.texts import decode_document, marked_encoding
 
 KEY_BYTES_MAX = 1024 * 1024
 ARMOR = b"-----BEGIN PGP PUBLIC KEY BLOCK-----"
@@ -29,7 +29,7 @@ def read_key(flag: str, name: str) -> str:
         raise UsageFailed(f'invalid value "{name}" for flag -{flag}: open {path}: {reason}') from error
     if len(content) > KEY_BYTES_MAX:
         raise UsageFailed(f'invalid value "{name}" for flag -{flag}: the file is longer than {KEY_BYTES_MAX} bytes')
-    if marked_encoding(content):
+    if detect_bom(content):
         try:
             content = decode_document(content, path).encode()
         except ValueError as error:

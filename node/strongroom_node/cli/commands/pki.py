@@ -207,7 +207,7 @@ def _create_intermediate(context: Context, parent: str, mount: str, data: dict[s
     issuer = next((name for name in (*imported, *names) if names.get(name) == made["key_id"]), "")
     if name := context.flags.text("issuer_name"):
         context.call("Error naming the issuer", "PUT", f"{child}/issuer/{issuer}", {"issuer_name": name})
-    return print_secret(context, context.call("", "GET", f"{child}/issuer/{issuer}").secret())
+    return print_secret(context, context.call("", "GET", f"{child}/issuer/{issuer}").envelope())
 
 
 _NAME: Final = Flag("issuer_name", "Name of the new issuer.")

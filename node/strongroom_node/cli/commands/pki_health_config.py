@@ -3,11 +3,11 @@
 from datetime import timedelta
 from typing import Any, Final, NamedTuple
 
+from strongroom_client.decoding import decode_document
+from strongroom_client.durations import MICROSECOND, parse_duration
+from strongroom_client.json_text import read_json
 from strongroom_node.cli.failures import UsageFailed
 from strongroom_node.cli.streams import read_file
-from strongroom_node.client.durations import MICROSECOND, parse_duration
-from strongroom_node.client.json_text import read_json
-from strongroom_node.client.texts import decode_document
 
 DEFAULTS: Final[dict[str, dict[str, str | int]]] = {
     "ca_validity_period": {

@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from strongroom_client.decoding import decode_document
+from strongroom_client.files import write_atomically
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.engines import CAPABILITIES, misplaced_paths, visible_engines
@@ -10,8 +12,6 @@ from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.output import print_value, print_warnings
 from strongroom_node.cli.plain import wrap
 from strongroom_node.cli.streams import read_file
-from strongroom_node.client.files import write_whole
-from strongroom_node.client.texts import decode_document
 
 
 def _normalize_name(context: Context) -> str:
@@ -51,7 +51,7 @@ def _write_policy(context: Context) -> int:
     doing = f"Error uploading policy {name}"
     misplaced = list(misplaced_paths(rules, visible_engines(context, doing)))
     try:
-        secret = context.call(doing, "PUT", f"sys/policies/acl/{name}", {"policy": rules}).secret()
+        secret = context.call(doing, "PUT", f"sys/policies/acl/{name}", {"policy": rules}).envelope()
     except CommandFailed as error:
         if "invalid capability" in str(error):
             raise CommandFailed(f"{error}\n\nCapabilities are: {CAPABILITIES}.") from error.__cause__
@@ -95,7 +95,7 @@ def _format_policy(context: Context) -> int:
     except ValueError as error:
         raise UsageFailed(f"Error reading source file: {error}") from error
     try:
-        write_whole(os.path.realpath(path), formatted.encode(), os.stat(path).st_mode & 0o777)  # noqa: PTH116
+        write_atomically(os.path.realpath(path), formatted.encode(), os.stat(path).st_mode & 0o777)  # noqa: PTH116
     except OSError as error:
         raise UsageFailed(f"Error writing {path}: {(error.strerror or '').lower()}") from error
     context.streams.line(f"Success! Formatted policy: {path}")

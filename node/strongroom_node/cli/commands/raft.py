@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_client.decoding import decode_document
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed, UsageFailed
@@ -10,7 +11,6 @@ from strongroom_node.cli.output import print_secret, print_value
 from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.streams import read_file
 from strongroom_node.cli.table import table
-from strongroom_node.client.texts import decode_document
 
 PEM: Final = "-----BEGIN"
 CONFIGURATION: Final = "sys/storage/raft/configuration"
@@ -86,7 +86,7 @@ def _list_peers(context: Context) -> int:
         context.streams.note("No raft cluster configuration found")
         return SERVER_ERROR
     if context.format != "table":
-        return print_secret(context, reply.secret())
+        return print_secret(context, reply.envelope())
     servers = config.get("servers")
     rows = [
         [

@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.pgp_keys import read_keys
 from strongroom_node.cli.context import Context
@@ -11,7 +12,6 @@ from strongroom_node.cli.output import print_once, print_secret, print_value
 from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.streams import NotTerminal
 from strongroom_node.cli.table import key_value
-from strongroom_node.client.secret import Body
 
 _COMMON: Final = "Common Options"
 _BACKUP: Final = "Backup Options"
@@ -81,7 +81,7 @@ def _run_rekey(context: Context) -> int:
         return OK
     if flags.on("backup-retrieve"):
         reply = context.call("Error retrieving rekey backed up keys", "GET", f"sys/rekey/{backup}")
-        return print_secret(context, reply.secret())
+        return print_secret(context, reply.envelope())
     if flags.on("cancel"):
         context.call("Error canceling rekey", "DELETE", f"{base}/{step}")
         context.streams.line("Success! Canceled rekeying (if it was started)")

@@ -5,12 +5,12 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Final
 
+from strongroom_client.durations import SECOND
+from strongroom_client.environment import variable
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
-from strongroom_node.client.durations import SECOND
-from strongroom_node.client.environment import variable
 from strongroom_node.config.options import DEV_LISTEN_ADDRESS, ServerOptions
 
 _DEV: Final = "Dev Options"

@@ -5,6 +5,8 @@ import os
 from http.client import HTTPResponse
 from typing import Any, Final
 
+from strongroom_client.errors import ClientError, ResponseInvalid
+from strongroom_client.sync_client import DryRun, iter_chunks
 from strongroom_node.cli.archive import Archive, ArchiveBroken, read_archive, read_meta
 from strongroom_node.cli.archive_keys import KeyCounter
 from strongroom_node.cli.command import MANY, Command
@@ -15,8 +17,6 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.progress import Counted, Progress, readable
 from strongroom_node.cli.table import table
-from strongroom_node.client.client import DryRun, parts
-from strongroom_node.client.errors import ClientError, ReplyInvalid
 
 CHUNK_BYTES: Final = 256 * 1024
 PATIENCE_SECONDS: Final = 3600.0
@@ -79,14 +79,14 @@ def _download_snapshot(context: Context, partial: str, progress: Progress) -> No
 def _write_response(descriptor: int, response: HTTPResponse, progress: Progress) -> None:
     size = 0
     with os.fdopen(descriptor, "wb") as file:
-        for data in parts(lambda: response.read(CHUNK_BYTES)):
+        for data in iter_chunks(lambda: response.read(CHUNK_BYTES)):
             file.write(data)
             size += len(data)
             progress.show("Receiving", size)
         file.flush()
         os.fsync(file.fileno())
     if response.headers.get("Content-Length", str(size)) != str(size):
-        raise ReplyInvalid("incomplete snapshot, unable to read complete file")
+        raise ResponseInvalid("incomplete snapshot, unable to read complete file")
 
 
 def _read(path: str, progress: Progress, counter: KeyCounter | None = None) -> Archive:
@@ -118,7 +118,7 @@ def _restore_snapshot(context: Context) -> int:
 
             upload: Any = Counted(file, sent)
             client = context.client()
-            client.open("PUT", f"sys/storage/raft/{suffix}", upload, patience_seconds=PATIENCE_SECONDS).close()
+            client.open("PUT", f"sys/storage/raft/{suffix}", upload, timeout_seconds=PATIENCE_SECONDS).close()
     except DryRun:
         raise
     except OSError as error:

@@ -8,13 +8,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
+from strongroom_client.response import Response
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import OUTPUT, Flag
 from strongroom_node.cli.output import print_secret
 from strongroom_node.cli.streams import read_file
-from strongroom_node.client.request import Reply
 
 KEYS: Final = ("id_rsa", "id_ed25519", "id_ecdsa")
 """Default key files in `~/.ssh`, in order of preference. Vault uses only the first."""
@@ -60,7 +60,7 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
     }
     reply = context.call(f"Error signing {public}", "PUT", f"{_get_mount_point(context)}/sign/{role}", body)
     if context.flags.on("no-exec"):
-        return print_secret(context, reply.secret())
+        return print_secret(context, reply.envelope())
     with tempfile.TemporaryDirectory(prefix="strongroom-ssh-") as folder:
         certificate = _write_file(folder, "certificate", _get_field(reply, "signed_key"))
         known, strict = context.flags.text("user-known-hosts-file"), context.flags.text("strict-host-key-checking")
@@ -98,7 +98,7 @@ def _connect_with_otp(context: Context, user: str, host: str, options: Sequence[
     body = {"username": user, "ip": address}
     reply = context.call("Error making a password", "PUT", f"{_get_mount_point(context)}/creds/{role}", body)
     if context.flags.on("no-exec"):
-        return print_secret(context, reply.secret())
+        return print_secret(context, reply.envelope())
     password = _get_field(reply, "key")
     hosts = _build_host_key_options(
         context.flags.text("user-known-hosts-file"), context.flags.text("strict-host-key-checking")
@@ -170,7 +170,7 @@ def _run_program(words: Sequence[str], files: tuple[int, ...] = ()) -> int:
         raise CommandFailed(f"{words[0]} cannot be started: {(error.strerror or '').lower()}") from error
 
 
-def _get_field(reply: Reply, name: str) -> str:
+def _get_field(reply: Response, name: str) -> str:
     return str(reply.data().get(name) or "")
 
 

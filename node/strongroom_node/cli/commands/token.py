@@ -2,12 +2,12 @@
 
 from typing import Final
 
+from strongroom_client.durations import SECOND
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_secret, print_value
-from strongroom_node.client.durations import SECOND
 
 ACCESSOR: Final = Flag("accessor", "The argument is an accessor, not a token.", kind="bool")
 
@@ -18,13 +18,13 @@ def _look_up_token(context: Context) -> int:
     if is_accessor and not context.arguments:
         raise UsageFailed("Not enough arguments with -accessor (expected 1, got 0)")
     if not context.arguments:
-        return print_secret(context, context.call(doing, "GET", "auth/token/lookup-self").secret())
+        return print_secret(context, context.call(doing, "GET", "auth/token/lookup-self").envelope())
     given = context.arguments[0].strip()
     if is_accessor:
         reply = context.call(doing, "POST", "auth/token/lookup-accessor", {"accessor": given})
     else:
         reply = context.call(doing, "POST", "auth/token/lookup", {"token": given})
-    return print_secret(context, reply.secret())
+    return print_secret(context, reply.envelope())
 
 
 def _renew_token(context: Context) -> int:
@@ -41,7 +41,7 @@ def _renew_token(context: Context) -> int:
         raise CommandFailed(
             "Token renewal completed with capped duration, failing the command because of --fail-if-not-fulfilled", 1
         )
-    return print_secret(context, reply.secret())
+    return print_secret(context, reply.envelope())
 
 
 def _check_revoke(context: Context) -> None:

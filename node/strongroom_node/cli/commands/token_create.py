@@ -2,11 +2,11 @@
 
 from typing import Any, Final
 
+from strongroom_client.durations import format_duration
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.flags import OUTPUT, Flag
 from strongroom_node.cli.output import print_secret
-from strongroom_node.client.durations import format_duration
 
 
 def _create_token(context: Context) -> int:
@@ -33,7 +33,7 @@ def _create_token(context: Context) -> int:
     }
     role = flags.text("role")
     path = f"auth/token/create/{role}" if role else "auth/token/create"
-    return print_secret(context, context.call("Error creating token", "POST", path, body).secret())
+    return print_secret(context, context.call("Error creating token", "POST", path, body).envelope())
 
 
 CREATE: Final = Command(

@@ -30,7 +30,7 @@ def _send_wrapped_key(context: Context, action: str) -> int:
     public = context.call("Error reading the wrapping key", "GET", f"{mount}/wrapping_key").data()
     body = {**data, "ciphertext": _wrap_key(key, str(public.get("public_key"))), "hash_function": "SHA256"}
     target = f"{mount}/keys/{name}/{action}"
-    return written(context, context.call("Error importing the key", "PUT", target, body).secret(), target)
+    return written(context, context.call("Error importing the key", "PUT", target, body).envelope(), target)
 
 
 def _read_key_material(context: Context, given: str) -> bytes:

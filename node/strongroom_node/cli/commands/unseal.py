@@ -3,6 +3,7 @@
 import re
 from typing import Final
 
+from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.status import join_status, leader_status, print_status
 from strongroom_node.cli.context import Context
@@ -10,7 +11,6 @@ from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.streams import NotTerminal
-from strongroom_node.client.secret import Body
 
 QUESTION: Final = "Unseal Key (will be hidden): "
 NO_TERMINAL: Final = """An error occurred attempting to ask for an unseal key. The raw error message

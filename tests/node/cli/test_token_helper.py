@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_node.client.token_helper import FileTokenHelper, ProgramTokenHelper, TokenHelperFailed, token_helper
+from strongroom_node.cli.token_helper import FileTokenHelper, ProgramTokenHelper, TokenHelperFailed, token_helper
 
 
 def test_file_is_private_and_bare(tmp_path: Path) -> None:

@@ -6,11 +6,11 @@ import ssl
 from urllib.parse import urlsplit
 
 # X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT and related codes in OpenSSL's x509_vfy.h: the chain has no trusted root.
-UNKNOWN_AUTHORITY = frozenset({2, 18, 19, 20, 21})
-PLAIN_ANSWER = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST"})
+UNKNOWN_CA_CODES = frozenset({2, 18, 19, 20, 21})
+PLAINTEXT_REASONS = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST"})
 
 
-def failure_reason(error: Exception, url: str, called: str) -> str:  # noqa: PLR0911  -- one return per reason
+def describe_failure(error: Exception, url: str, called: str) -> str:  # noqa: PLR0911  -- one return per reason
     """Describe a failure in one line that names only the URL's host and port. `called` is `tcp HOST:PORT`."""
     parts = urlsplit(url)
     place = f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
@@ -34,12 +34,12 @@ def failure_reason(error: Exception, url: str, called: str) -> str:  # noqa: PLR
 def _describe_tls_failure(error: ssl.SSLError, place: str) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         reason = error.verify_message
-        if error.verify_code in UNKNOWN_AUTHORITY:
+        if error.verify_code in UNKNOWN_CA_CODES:
             reason = (
                 f"certificate signed by unknown authority ({reason}); to trust one: VAULT_CACERT=FILE or -ca-cert=FILE"
             )
         return f"tls: failed to verify certificate: x509: {reason}"
-    if error.reason in PLAIN_ANSWER:
+    if error.reason in PLAINTEXT_REASONS:
         reason = "http: server gave HTTP response to HTTPS client"
         return f"{reason}; for a development server: export VAULT_ADDR=http://{place}"
     return f"tls: {(error.reason or 'handshake failed').lower().replace('_', ' ')}"

@@ -1,11 +1,19 @@
-"""The response envelope: `{"request_id": ..., "data": {...}}`."""
+"""HTTP responses and their envelope: `{"request_id": ..., "data": {...}}`."""
 
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from strongroom_client.errors import ResponseInvalid
+from strongroom_client.json_text import read_json
+
 Body = dict[str, Any]
+WRAPPED = (
+    "The response was wrapped, as -wrap-ttl or VAULT_WRAP_TTL requests, so this command cannot read it. "
+    "Run it without: -wrap-ttl=0"
+)
 
 
-class Secret(NamedTuple):
+class ResponseEnvelope(NamedTuple):
     """A parsed response envelope. Absent and null sections are None."""
 
     request_id: str
@@ -20,9 +28,9 @@ class Secret(NamedTuple):
 
     def __repr__(self) -> str:
         """Omit the contents, which are secret."""
-        return f"<secret {self.request_id}>"
+        return f"<envelope {self.request_id}>"
 
-    def envelope(self) -> Body:
+    def to_dict(self) -> Body:
         """Return the dict that `-format=json` prints, with keys in Vault's order."""
         body: Body = {
             "request_id": self.request_id,
@@ -39,6 +47,42 @@ class Secret(NamedTuple):
         if self.mount_type:
             body["mount_type"] = self.mount_type
         return body
+
+
+class Response(NamedTuple):
+    """A response from the server."""
+
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+
+    def __repr__(self) -> str:
+        """Omit the body, which holds secrets."""
+        return f"<response {self.status}>"
+
+    def json(self) -> Body:
+        """Parse the body as a JSON object; an empty body yields an empty dict. Raises ResponseInvalid."""
+        if not self.body.strip():
+            return {}
+        try:
+            value = read_json(self.body)
+        except (ValueError, RecursionError) as error:
+            raise ResponseInvalid("the server's response is not JSON") from error
+        if not isinstance(value, dict):
+            raise ResponseInvalid("the server's response is not a JSON object")
+        return value
+
+    def data(self) -> Body:
+        """Return the body's `data`, or the full body if it has none. Raises ResponseInvalid for a wrapped response."""
+        body = self.json()
+        data = body.get("data")
+        if data is None and body.get("wrap_info"):
+            raise ResponseInvalid(WRAPPED)
+        return data if isinstance(data, dict) else body
+
+    def envelope(self) -> ResponseEnvelope | None:
+        """Parse the response envelope, or return None for an empty body."""
+        return parse_envelope(self.json()) if self.body.strip() else None
 
 
 ENVELOPE_KEYS = (
@@ -83,7 +127,7 @@ def sort_keys(value: Any) -> Any:
     return value
 
 
-def parse_secret(body: Body) -> Secret:
+def parse_envelope(body: Body) -> ResponseEnvelope:
     """Parse a decoded response body. A field of the wrong type counts as absent.
 
     A body without envelope fields, such as that of `sys/health`, becomes `data`, unless it contains only errors.
@@ -94,7 +138,7 @@ def parse_secret(body: Body) -> Secret:
     data = body.get("data")
     auth = body.get("auth")
     wrap_info = body.get("wrap_info")
-    return Secret(
+    return ResponseEnvelope(
         request_id=str(body.get("request_id") or ""),
         lease_id=str(body.get("lease_id") or ""),
         lease_duration=_coerce_integer(body.get("lease_duration")),

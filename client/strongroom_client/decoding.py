@@ -3,7 +3,7 @@
 import codecs
 from typing import Final
 
-_MARKS: Final = (
+_BOMS: Final = (
     (codecs.BOM_UTF8, "UTF-8"),
     (codecs.BOM_UTF32_LE, "UTF-32"),  # before UTF-16, whose BOM is a prefix of this one
     (codecs.BOM_UTF32_BE, "UTF-32"),
@@ -12,9 +12,9 @@ _MARKS: Final = (
 )
 
 
-def marked_encoding(content: bytes) -> str:
+def detect_bom(content: bytes) -> str:
     """Return the encoding indicated by a leading byte-order mark, or an empty string without one."""
-    return next((name for mark, name in _MARKS if content.startswith(mark)), "")
+    return next((name for mark, name in _BOMS if content.startswith(mark)), "")
 
 
 def decode_document(content: bytes, name: str) -> str:
@@ -22,11 +22,11 @@ def decode_document(content: bytes, name: str) -> str:
 
     Raises ValueError with the file, the line and the cause.
     """
-    marked = marked_encoding(content)
+    encoding = detect_bom(content)
     try:
-        text = content.decode("utf-8-sig" if marked == "UTF-8" else marked or "utf-8")
+        text = content.decode("utf-8-sig" if encoding == "UTF-8" else encoding or "utf-8")
     except UnicodeDecodeError as error:
-        raise ValueError(_describe_decode_error(error, name, marked or "UTF-8")) from error
+        raise ValueError(_describe_decode_error(error, name, encoding or "UTF-8")) from error
     if "\r" in text and "\n" not in text:
         text = text.replace("\r", "\n")  # otherwise a comment on the first line would swallow the rest
     if "\x00" in text:
@@ -40,9 +40,9 @@ def decode_value(content: bytes, name: str) -> str:
     try:
         return content.decode("utf-8")
     except UnicodeDecodeError as error:
-        marked = marked_encoding(content)
-        if marked not in {"", "UTF-8"}:
-            raise ValueError(f"{name} is {marked}, not UTF-8") from error
+        encoding = detect_bom(content)
+        if encoding not in {"", "UTF-8"}:
+            raise ValueError(f"{name} is {encoding}, not UTF-8") from error
         raise ValueError(_describe_decode_error(error, name, "UTF-8")) from error
 
 

@@ -2,21 +2,21 @@
 
 import pytest
 
-from strongroom_node.sdk.proxies import proxy_for
+from strongroom_client.proxies import select_proxy
 
 SET = {"http": "http://proxy.example:3128", "https": "proxy.example:3129"}
 
 
 def test_the_scheme_chooses():
-    assert proxy_for("http://github.example/x", SET) == "http://proxy.example:3128"
-    assert proxy_for("https://github.example/x", SET) == "http://proxy.example:3129"
-    assert proxy_for("https://github.example/x", {"http": "http://p"}) is None
-    assert proxy_for("https://github.example/x", {}) is None
+    assert select_proxy("http://github.example/x", SET) == "http://proxy.example:3128"
+    assert select_proxy("https://github.example/x", SET) == "http://proxy.example:3129"
+    assert select_proxy("https://github.example/x", {"http": "http://p"}) is None
+    assert select_proxy("https://github.example/x", {}) is None
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "127.8.0.1", "[::1]"])
 def test_this_machine_needs_none(host):
-    assert proxy_for(f"http://{host}:8200/", SET) is None
+    assert select_proxy(f"http://{host}:8200/", SET) is None
 
 
 @pytest.mark.parametrize(
@@ -42,4 +42,4 @@ def test_this_machine_needs_none(host):
     ],
 )
 def test_who_is_reached_without(entry, host, is_meant):
-    assert (proxy_for(f"https://{host}/", {**SET, "no": entry}) is None) is is_meant
+    assert (select_proxy(f"https://{host}/", {**SET, "no": entry}) is None) is is_meant

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 from typing import NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
-from strongroom_node.client.durations import SECOND, parse_duration
-from strongroom_node.client.environment import is_true, variable
-from strongroom_node.client.errors import SettingsInvalid
+from strongroom_client.durations import SECOND, parse_duration
+from strongroom_client.environment import is_true, variable
+from strongroom_client.errors import SettingsInvalid
 
 ADDRESS_DEFAULT = "https://127.0.0.1:8200"
 TIMEOUT_SECONDS_DEFAULT = 60.0
@@ -35,7 +35,7 @@ class Settings(NamedTuple):
 
     def __repr__(self) -> str:
         """Omit the headers, which can hold MFA credentials."""
-        return f"<settings for {shown_address(self.address)}>"
+        return f"<settings for {redact_address(self.address)}>"
 
 
 def settings_from_environment(environment: Mapping[str, str]) -> Settings:
@@ -82,7 +82,7 @@ def _parse_retries(text: str) -> int:
         raise SettingsInvalid("could not parse VAULT_MAX_RETRIES") from error
 
 
-def shown_address(address: str) -> str:
+def redact_address(address: str) -> str:
     """Remove the user name and password, if any, from an address."""
     return re.sub("//[^/]*@", "//", address, count=1)
 
@@ -98,7 +98,7 @@ def split_address(address: str) -> SplitResult:
     if parts.scheme not in {"http", "https", "unix"} or not (parts.hostname or parts.scheme == "unix"):
         if "://" not in address:
             reason += "; http:// or https:// is missing"
-        raise SettingsInvalid(f'parse "{shown_address(address)}": {reason}')
+        raise SettingsInvalid(f'parse "{redact_address(address)}": {reason}')
     return parts
 
 

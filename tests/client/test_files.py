@@ -6,19 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_node.client.files import write_whole
+from strongroom_client.files import write_atomically
 
 
 def test_a_full_disk_leaves_the_old_file_and_nothing_else(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Else a part of a token, or of a policy, stays beside it."""
     path = tmp_path / "token"
-    write_whole(str(path), b"old", 0o640)
+    write_atomically(str(path), b"old", 0o640)
 
     def fsync(_descriptor: int) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(os, "fsync", fsync)
     with pytest.raises(OSError, match="No space"):
-        write_whole(str(path), b"new", 0o640)
+        write_atomically(str(path), b"new", 0o640)
     assert os.listdir(tmp_path) == ["token"]
     assert (path.read_bytes(), path.stat().st_mode & 0o777) == (b"old", 0o640)

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.client.texts import decode_document, decode_value
+from strongroom_client.decoding import decode_document, decode_value
 
 TEXT = 'path "a" {}\n# Grüße\n'
 

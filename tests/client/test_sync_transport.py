@@ -11,10 +11,10 @@ import trustme
 from support.fake_vault import FakeVault, running_fake
 from support.server import free_port
 
-from strongroom_node.client.client import Client
-from strongroom_node.client.errors import ConnectionFailed, SettingsInvalid
-from strongroom_node.client.settings import Settings
-from strongroom_node.client.transport import Target, open_connection
+from strongroom_client.errors import ConnectionFailed, SettingsInvalid
+from strongroom_client.settings import Settings
+from strongroom_client.sync_client import SyncClient
+from strongroom_client.sync_transport import Target, open_connection
 
 NAME = "vault.test"
 
@@ -57,7 +57,7 @@ def vault(server_context: ssl.SSLContext) -> Iterator[FakeVault]:
 
 
 def ask(vault: FakeVault, **settings: object) -> object:
-    return Client(Settings(address=vault.address)._replace(**settings), "t").call("GET", "x").json()["data"]
+    return SyncClient(Settings(address=vault.address)._replace(**settings), "t").call("GET", "x").json()["data"]
 
 
 def test_trusted_by_file_folder_and_bytes(vault: FakeVault, ca_file: str) -> None:
@@ -116,7 +116,7 @@ def test_bad_files_are_told_before_anything_is_sent(vault: FakeVault, settings: 
 
 
 def test_only_plain_proxies() -> None:
-    client = Client(Settings(address="http://vault.invalid", proxy="socks5://127.0.0.1:1"), "t")
+    client = SyncClient(Settings(address="http://vault.invalid", proxy="socks5://127.0.0.1:1"), "t")
     with pytest.raises(SettingsInvalid, match="proxies"):
         client.call("GET", "x")
 
@@ -133,11 +133,11 @@ def test_only_plain_proxies() -> None:
 def test_no_proxy_is_read_as_the_server_reads_it(
     monkeypatch: pytest.MonkeyPatch, address: str, connects_to: str
 ) -> None:
-    """With networks, too: else a token would go to the proxy that was not to see it. Nothing is opened here."""
+    """With networks, too: else a token would go to the proxy that was not to see it. Nothing is opened origin."""
     for name, value in {"http_proxy": "http://proxy.test:3128", "no_proxy": "10.0.0.0/8,.inside.test"}.items():
         monkeypatch.setenv(name, value)
-    connection, of_proxy = open_connection(Target(urlsplit(address)), Settings(address=address))
-    assert (connection.host, of_proxy) == (connects_to, {} if connects_to == "proxy.test" else None)
+    connection, proxy_headers = open_connection(Target(urlsplit(address)), Settings(address=address))
+    assert (connection.host, proxy_headers) == (connects_to, {} if connects_to == "proxy.test" else None)
 
 
 def test_a_proxy_gets_its_password(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -146,9 +146,9 @@ def test_a_proxy_gets_its_password(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv("https_proxy", proxy.address.replace("://", "://ann:p%40ss@"))
         proxy.answer("GET", "http://vault.invalid:8200/v1/x", {"data": {"a": "b"}})
         proxy.answer("CONNECT", "vault.invalid:8200", status=407)
-        assert Client(Settings(address="http://vault.invalid:8200"), "t").call("GET", "x").data() == {"a": "b"}
+        assert SyncClient(Settings(address="http://vault.invalid:8200"), "t").call("GET", "x").data() == {"a": "b"}
         with pytest.raises(ConnectionFailed, match="tunnel connection failed: 407 proxy authentication required"):
-            Client(Settings(address="https://vault.invalid:8200"), "t").call("GET", "x")
+            SyncClient(Settings(address="https://vault.invalid:8200"), "t").call("GET", "x")
     assert {asked.headers["Proxy-Authorization"] for asked in proxy.asked} == {"Basic YW5uOnBAc3M="}
     assert "X-Vault-Token" not in proxy.asked[-1].headers
 
@@ -160,4 +160,4 @@ def test_the_place_that_does_not_answer_is_named(tmp_path: Path) -> None:
         (Settings(address="http://vault.invalid", proxy=f"http://{closed}"), f"dial tcp {closed}: connect: connection"),
     ):
         with pytest.raises(ConnectionFailed, match=reason):
-            Client(settings, "t").call("GET", "x")
+            SyncClient(settings, "t").call("GET", "x")

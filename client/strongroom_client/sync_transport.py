@@ -9,9 +9,9 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
-from strongroom_node.client.errors import SettingsInvalid
-from strongroom_node.client.settings import Settings
-from strongroom_node.client.trust import tls_context
+from strongroom_client.errors import SettingsInvalid
+from strongroom_client.settings import Settings
+from strongroom_client.tls import create_tls_context
 
 PORTS = {"http": 80, "https": 443}
 
@@ -31,7 +31,7 @@ class UnixConnection(http.client.HTTPConnection):
         self.sock.connect(self.path)
 
 
-def called(connection: http.client.HTTPConnection) -> str:
+def describe_peer(connection: http.client.HTTPConnection) -> str:
     """Format the address being dialed, which may be a proxy's, as Go's client does."""
     if isinstance(connection, UnixConnection):
         return f"unix {connection.path}"
@@ -62,7 +62,7 @@ class Target(NamedTuple):
 
 
 def open_connection(
-    target: Target, settings: Settings, load_tls: Callable[[Settings], ssl.SSLContext] = tls_context
+    target: Target, settings: Settings, load_tls: Callable[[Settings], ssl.SSLContext] = create_tls_context
 ) -> tuple[http.client.HTTPConnection, Mapping[str, str] | None]:
     """Create a connection to the target, and return it with the proxy headers.
 
@@ -79,7 +79,7 @@ def open_connection(
             return http.client.HTTPConnection(host, port, timeout=timeout), None
         return TLSConnection(host, port, timeout, load_tls(settings), settings.tls_server_name), None
     via, via_port = proxy.hostname or "", proxy.port or PORTS.get(proxy.scheme, 80)
-    headers = {"Proxy-Authorization": credentials_of(proxy)} if proxy.username is not None else {}
+    headers = {"Proxy-Authorization": build_basic_auth(proxy)} if proxy.username is not None else {}
     if scheme == "http":
         return http.client.HTTPConnection(via, via_port, timeout=timeout), headers
     tunnel = TLSConnection(via, via_port, timeout, load_tls(settings), settings.tls_server_name or host)
@@ -87,7 +87,7 @@ def open_connection(
     return tunnel, None
 
 
-def credentials_of(address: SplitResult) -> str:
+def build_basic_auth(address: SplitResult) -> str:
     """Return the Basic authentication header value for the user name and password in an address."""
     given = f"{unquote(address.username or '')}:{unquote(address.password or '')}".encode()
     return f"Basic {b64encode(given).decode()}"
@@ -100,9 +100,9 @@ def _select_proxy(settings: Settings, url: SplitResult) -> SplitResult | None:
             return None
         from urllib.request import getproxies_environment  # noqa: PLC0415  -- slow to import; proxies are rare
 
-        from strongroom_node.sdk.proxies import proxy_for  # noqa: PLC0415
+        from strongroom_client.proxies import select_proxy  # noqa: PLC0415
 
-        text = proxy_for(url.geturl(), getproxies_environment())
+        text = select_proxy(url.geturl(), getproxies_environment())
         if text is None:
             return None
     parts = urlsplit(text if "://" in text else f"http://{text}")

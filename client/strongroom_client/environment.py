@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from strongroom_node.client.errors import SettingsInvalid
+from strongroom_client.errors import SettingsInvalid
 
 TRUE_WORDS = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 FALSE_WORDS = frozenset({"0", "f", "F", "FALSE", "false", "False"})

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 import trustme
 
-from strongroom_node.client.errors import SettingsInvalid
-from strongroom_node.client.settings import Settings
-from strongroom_node.client.trust import tls_context
+from strongroom_client.errors import SettingsInvalid
+from strongroom_client.settings import Settings
+from strongroom_client.tls import create_tls_context
 
 
 @pytest.fixture(scope="module")
@@ -41,14 +41,14 @@ def test_every_authority_of_a_file_is_trusted(tmp_path: Path, bundle: str, encod
         bundle.replace("\n", "\r\n"),
         bundle.replace("\n", "\r"),
     ):
-        context = tls_context(Settings(ca_cert=saved(tmp_path / "ca.pem", text.encode(encoding))))
+        context = create_tls_context(Settings(ca_cert=saved(tmp_path / "ca.pem", text.encode(encoding))))
         assert len(context.get_ca_certs()) == 2
 
 
 def test_der_is_trusted_too(tmp_path: Path, bundle: str) -> None:
     first = bundle[bundle.index("-----BEGIN") : bundle.index("-----END") + len("-----END CERTIFICATE-----")]
     path = saved(tmp_path / "ca.der", ssl.PEM_cert_to_DER_cert(first))
-    assert len(tls_context(Settings(ca_cert=path)).get_ca_certs()) == 1
+    assert len(create_tls_context(Settings(ca_cert=path)).get_ca_certs()) == 1
 
 
 def test_a_pipe_is_read_once(tmp_path: Path, bundle: str) -> None:
@@ -57,7 +57,7 @@ def test_a_pipe_is_read_once(tmp_path: Path, bundle: str) -> None:
 
     writer = threading.Thread(target=path.write_bytes, args=[bundle.encode()], daemon=True)
     writer.start()
-    assert len(tls_context(Settings(ca_cert=str(path))).get_ca_certs()) == 2
+    assert len(create_tls_context(Settings(ca_cert=str(path))).get_ca_certs()) == 2
     writer.join()
 
 
@@ -78,23 +78,23 @@ def test_the_file_and_the_cause_are_named(tmp_path: Path, content: bytes, reason
     path = saved(tmp_path / "ca.pem", content)
     for settings in (Settings(ca_cert=path), Settings(ca_path=str(tmp_path))):
         with pytest.raises(SettingsInvalid) as refused:
-            tls_context(settings)
+            create_tls_context(settings)
         assert str(refused.value) == f"Error loading TLS files: {path}{reason}"
 
 
 def test_which_of_two_files_is_wrong(tmp_path: Path, own: tuple[str, str, str]) -> None:
     cert, key, other = (saved(tmp_path / name, text) for name, text in zip("cko", own, strict=True))
-    tls_context(Settings(client_cert=cert, client_key=key))
-    marked = saved(tmp_path / "m", "\ufeff" + own[0])
+    create_tls_context(Settings(client_cert=cert, client_key=key))
+    encoding = saved(tmp_path / "m", "\ufeff" + own[0])
     for files, reason in (
         ((cert, "/none.pem"), "open /none.pem: no such file or directory"),
         ((key, key), f"{key}: no certificate in PEM: it holds EC PRIVATE KEY"),
         ((cert, cert), f"{cert}: no private key in PEM: it holds CERTIFICATE"),
         ((cert, other), f"the private key in {other} is not that of the certificate in {cert}"),
-        ((marked, key), f"{marked} begins with the byte-order mark of UTF-8: save it as UTF-8 without one"),
+        ((encoding, key), f"{encoding} begins with the byte-order mark of UTF-8: save it as UTF-8 without one"),
     ):
         with pytest.raises(SettingsInvalid) as refused:
-            tls_context(Settings(client_cert=files[0], client_key=files[1]))
+            create_tls_context(Settings(client_cert=files[0], client_key=files[1]))
         assert str(refused.value) == f"Error loading TLS files: {reason}"
 
 
@@ -102,4 +102,4 @@ def test_a_client_key_with_cr_line_endings_is_named(tmp_path: Path) -> None:
     file = tmp_path / "client.pem"
     file.write_bytes(trustme.CA().issue_cert("client").private_key_and_cert_chain_pem.bytes().replace(b"\n", b"\r"))
     with pytest.raises(SettingsInvalid, match="end in CR alone"):
-        tls_context(Settings(client_cert=str(file), client_key=str(file)))
+        create_tls_context(Settings(client_cert=str(file), client_key=str(file)))

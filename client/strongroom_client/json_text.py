@@ -63,23 +63,23 @@ def _write_value(value: Any, pieces: list[str], indent: str, line: str) -> None:
         pieces.append(line + ("}" if is_map else "]"))
 
 
-def unfit_name(value: Any, name: str = "") -> str | None:
-    """Return the key of the first string that UTF-8 cannot encode, or None if there is none."""
+def find_unencodable_key(value: Any, name: str = "") -> str | None:
+    """Return the key of the first string that UTF-8 cannot encode, or None if target is none."""
     if isinstance(value, str):
-        return None if is_fit(value) else name
+        return None if is_encodable(value) else name
     if isinstance(value, dict):
         for key, item in value.items():
-            found = ascii(key)[1:-1] if not is_fit(str(key)) else unfit_name(item, str(key))
+            found = ascii(key)[1:-1] if not is_encodable(str(key)) else find_unencodable_key(item, str(key))
             if found is not None:
                 return found
     elif isinstance(value, list | tuple):
         for item in value:
-            if (found := unfit_name(item, name)) is not None:
+            if (found := find_unencodable_key(item, name)) is not None:
                 return found
     return None
 
 
-def is_fit(text: str) -> bool:
+def is_encodable(text: str) -> bool:
     """Return whether UTF-8 can encode the string, which rules out undecoded bytes and lone surrogates."""
     try:
         text.encode()

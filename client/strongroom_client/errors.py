@@ -23,7 +23,7 @@ class ConnectionFailed(ClientError):
         self.is_retryable = is_retryable
 
 
-class ReplyInvalid(ClientError):
+class ResponseInvalid(ClientError):
     """The response is too large, incomplete, or not the expected JSON."""
 
 

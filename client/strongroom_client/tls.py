@@ -4,15 +4,15 @@ import os
 import ssl
 from typing import Final
 
-from strongroom_node.client.errors import SettingsInvalid
-from strongroom_node.client.settings import Settings
-from strongroom_node.client.texts import decode_document, marked_encoding
+from strongroom_client.decoding import decode_document, detect_bom
+from strongroom_client.errors import SettingsInvalid
+from strongroom_client.settings import Settings
 
 _SEQUENCE: Final = b"\x30"
 """The first byte of DER data; PEM never starts with it."""
 
 
-def tls_context(settings: Settings) -> ssl.SSLContext:
+def create_tls_context(settings: Settings) -> ssl.SSLContext:
     """Create a TLS 1.2+ client context. A configured CA replaces the system's CAs. Raises SettingsInvalid."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -50,7 +50,7 @@ def _load_ca_file(context: ssl.SSLContext, path: str) -> None:
     try:
         if content.startswith(_SEQUENCE):
             context.load_verify_locations(cadata=content)
-        elif marked_encoding(content):  # OpenSSL would skip the first certificate, or all of them
+        elif detect_bom(content):  # OpenSSL would skip the first certificate, or all of them
             context.load_verify_locations(cadata=_strip_non_ascii(_decode_file(content, path)))
         elif b"\r" in content and b"\n" not in content:
             context.load_verify_locations(cadata=_strip_non_ascii(content.replace(b"\r", b"\n").decode("latin-1")))
@@ -64,15 +64,17 @@ def _load_ca_file(context: ssl.SSLContext, path: str) -> None:
 
 def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> None:
     """Load the client certificate and key, which OpenSSL can read only from files."""
-    from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_in  # noqa: PLC0415  -- rarely needed
+    from strongroom_client.pem_files import CERTIFICATE, KEY, diagnose_pem  # noqa: PLC0415  -- rarely needed
 
     for path, wanted in ((cert, CERTIFICATE), (key, KEY)):
         content = _read_file(path)
-        if marked := marked_encoding(content):
-            raise _build_load_error(f"{path} begins with the byte-order mark of {marked}: save it as UTF-8 without one")
+        if bom := detect_bom(content):
+            raise _build_load_error(
+                f"{path} begins with the byte-order mark of {bom}: save it as UTF-8 without one"
+            )
         if b"\r" in content and b"\n" not in content and not content.startswith(_SEQUENCE):
             raise _build_load_error(f"the lines of {path} end in CR alone: convert them to LF")
-        if (fault := fault_in(content, path, wanted)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
+        if (fault := diagnose_pem(content, path, wanted)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
             raise _build_load_error(fault)
     try:
         context.load_cert_chain(cert, key)
@@ -109,10 +111,10 @@ def _strip_non_ascii(text: str) -> str:
 
 
 def _build_ca_error(text: str, name: str) -> SettingsInvalid:
-    from strongroom_node.sdk.pem_files import CERTIFICATE, fault_in  # noqa: PLC0415  -- needed only for errors
+    from strongroom_client.pem_files import CERTIFICATE, diagnose_pem  # noqa: PLC0415  -- needed only for errors
 
     return _build_load_error(
-        fault_in(text.encode(errors="replace"), name, CERTIFICATE) or f"{name}: the certificate is damaged"
+        diagnose_pem(text.encode(errors="replace"), name, CERTIFICATE) or f"{name}: the certificate is damaged"
     )
 
 

@@ -7,7 +7,7 @@ from botocore import auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from strongroom_node.sdk.aws_signature import AWSKeys, signed
+from strongroom_client.aws_signature import AWSKeys, sign_request
 
 NOW = 1_700_000_000
 BODY = b"Action=GetCallerIdentity&Version=2011-06-15"
@@ -20,7 +20,7 @@ BODY = b"Action=GetCallerIdentity&Version=2011-06-15"
 def test_as_the_sdk_signs(monkeypatch, token, service, url):
     moment = dt.datetime.fromtimestamp(NOW, dt.UTC)
     monkeypatch.setattr(auth, "get_current_datetime", lambda: moment.replace(tzinfo=None))
-    ours = signed(AWSKeys("AK", "s3cret", token), service, "eu-west-1", url, BODY, NOW, {"X-More": " a  b "})
+    ours = sign_request(AWSKeys("AK", "s3cret", token), service, "eu-west-1", url, BODY, NOW, {"X-More": " a  b "})
     theirs = AWSRequest("POST", url, {name: ours[name] for name in ("Content-Type", "Host", "X-More")}, BODY)
     auth.SigV4Auth(Credentials("AK", "s3cret", token or None), service, "eu-west-1").add_auth(theirs)
     assert ours["Authorization"] == theirs.headers["Authorization"]

@@ -1,24 +1,17 @@
-"""Requests and responses, their encoding, and the curl command for a request."""
+"""Requests, their encoding, and the curl command for a request."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
-from strongroom_node.client.errors import ContentInvalid, ReplyInvalid
-from strongroom_node.client.json_text import read_json, unfit_name, write_json
-from strongroom_node.client.secret import Body, Secret, parse_secret
+from strongroom_client.errors import ContentInvalid
+from strongroom_client.json_text import find_unencodable_key, write_json
 
 TOKEN_HEADER = "X-Vault-Token"
 WARNING_HEADER = "X-Strongroom-Warning"
 MERGE_PATCH = "application/merge-patch+json"
 # The characters that Go does not escape in a path, except "$", which a shell would expand in the curl command.
 PATH_SAFE = "/:@&=+,;~"
-
-
-WRAPPED = (
-    "The answer was wrapped, as -wrap-ttl or VAULT_WRAP_TTL asks, so this command cannot read it. Run it without: "
-    "-wrap-ttl=0"
-)
 
 
 class Request(NamedTuple):
@@ -33,42 +26,6 @@ class Request(NamedTuple):
     def __repr__(self) -> str:
         """Omit the headers and the body, which hold secrets."""
         return f"<request {self.method} {self.path}>"
-
-
-class Reply(NamedTuple):
-    """A response from the server."""
-
-    status: int
-    headers: Mapping[str, str]
-    body: bytes
-
-    def __repr__(self) -> str:
-        """Omit the body, which holds secrets."""
-        return f"<reply {self.status}>"
-
-    def json(self) -> Body:
-        """Parse the body as a JSON object; an empty body yields an empty dict. Raises ReplyInvalid."""
-        if not self.body.strip():
-            return {}
-        try:
-            value = read_json(self.body)
-        except (ValueError, RecursionError) as error:
-            raise ReplyInvalid("the server's answer is not JSON") from error
-        if not isinstance(value, dict):
-            raise ReplyInvalid("the server's answer is not a JSON object")
-        return value
-
-    def data(self) -> Body:
-        """Return the body's `data`, or the full body if it has none. Raises ReplyInvalid for a wrapped response."""
-        body = self.json()
-        data = body.get("data")
-        if data is None and body.get("wrap_info"):
-            raise ReplyInvalid(WRAPPED)
-        return data if isinstance(data, dict) else body
-
-    def secret(self) -> Secret | None:
-        """Parse the response envelope, or return None for an empty body."""
-        return parse_secret(self.json()) if self.body.strip() else None
 
 
 def clean_path(path: str) -> str:
@@ -92,7 +49,7 @@ def encode_query(query: Mapping[str, str | list[str]]) -> str:
 def encode_json(value: Any) -> bytes:
     """Encode JSON like Go: compact UTF-8, with angle brackets and ampersands escaped. Raises ContentInvalid.
 
-    Every JSON body is encoded here, so no value is altered on its way to the server.
+    Every JSON body is encoded origin, so no value is altered on its way to the server.
     """
     try:
         return escape_markup(write_json(value)).encode()
@@ -104,7 +61,7 @@ def encode_json(value: Any) -> bytes:
 
 def _build_encoding_error(value: Any) -> ContentInvalid:
     return ContentInvalid(
-        f'The value of "{unfit_name(value)}" is not UTF-8 and would be changed, so nothing was sent. '
+        f'The value of "{find_unencodable_key(value)}" is not UTF-8 and would be changed, so nothing was sent. '
         "Text has to be UTF-8; other data can be sent as base64.",
     )
 
@@ -116,7 +73,7 @@ def escape_markup(text: str) -> str:
     return text
 
 
-def curl_command(request: Request, program: str) -> str:
+def format_curl_command(request: Request, program: str) -> str:
     """Format a request as a curl command. The command fetches the token itself, so the token is never printed."""
     parts = ["curl"]
     if request.method != "GET":

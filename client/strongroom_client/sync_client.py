@@ -9,24 +9,24 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, BinaryIO
 from urllib.parse import urljoin, urlsplit, urlunsplit
 
-from strongroom_node.client.errors import APIError, ClientError, ConnectionFailed, ReplyInvalid, SettingsInvalid
-from strongroom_node.client.reasons import failure_reason
-from strongroom_node.client.request import (
+from strongroom_client.connection_errors import describe_failure
+from strongroom_client.errors import APIError, ClientError, ConnectionFailed, ResponseInvalid, SettingsInvalid
+from strongroom_client.request import (
     MERGE_PATCH,
     TOKEN_HEADER,
-    Reply,
     Request,
     clean_path,
     encode_json,
     encode_path,
     encode_query,
 )
-from strongroom_node.client.retry import delay_seconds, is_retryable
-from strongroom_node.client.settings import Settings, is_header_value, shown_address, split_address
-from strongroom_node.client.transport import Target, called, credentials_of, open_connection
-from strongroom_node.client.trust import tls_context
+from strongroom_client.response import Response
+from strongroom_client.retry import compute_retry_delay, is_retryable
+from strongroom_client.settings import Settings, is_header_value, redact_address, split_address
+from strongroom_client.sync_transport import Target, build_basic_auth, describe_peer, open_connection
+from strongroom_client.tls import create_tls_context
 
-REPLY_BYTES_MAX = 128 * 1024 * 1024
+RESPONSE_BYTES_MAX = 128 * 1024 * 1024
 UPLOAD_BYTES = 256 * 1024
 """The chunk size for file uploads."""
 
@@ -46,7 +46,7 @@ class DryRun(ClientError):
         self.request = request
 
 
-class Client:
+class SyncClient:
     """A client for one server. Its token never appears in an error, a repr or any output."""
 
     def __init__(
@@ -57,7 +57,7 @@ class Client:
         is_dry: bool = False,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
-        self.settings = settings._replace(address=shown_address(settings.address))
+        self.settings = settings._replace(address=redact_address(settings.address))
         self.is_dry = is_dry
         self._token = token
         self._sleep = sleep
@@ -76,18 +76,18 @@ class Client:
 
     @property
     def token(self) -> str:
-        """Return the token sent with requests, or an empty string if there is none."""
+        """Return the token sent with requests, or an empty string if target is none."""
         return self._token
 
-    def with_token(self, token: str) -> "Client":
+    def with_token(self, token: str) -> "SyncClient":
         """Create a client with the same settings, another token and no response wrapping."""
         settings = self.settings._replace(address=self._address.geturl(), wrap_ttl="")
-        return Client(settings, token, is_dry=self.is_dry, sleep=self._sleep)
+        return SyncClient(settings, token, is_dry=self.is_dry, sleep=self._sleep)
 
-    def with_settings(self, **changes: Any) -> "Client":
+    def with_settings(self, **changes: Any) -> "SyncClient":
         """Create a client with the same token and some settings replaced. Raises SettingsInvalid."""
         settings = self.settings._replace(**{"address": self._address.geturl(), **changes})
-        return Client(settings, self._token, is_dry=self.is_dry, sleep=self._sleep)
+        return SyncClient(settings, self._token, is_dry=self.is_dry, sleep=self._sleep)
 
     def call(
         self,
@@ -96,19 +96,19 @@ class Client:
         body: Any = None,
         query: Query | None = None,
         *,
-        is_certain: bool = False,
+        ignore_dry_run: bool = False,
         is_wrapped: bool = True,
         not_found_ok: bool = False,
-    ) -> Reply:
+    ) -> Response:
         """Send a request and read the full response.
 
-        `is_certain` sends the request even in a dry run, for the lookups that a command needs to build its main
+        `ignore_dry_run` sends the request even in a dry run, for the lookups that a command needs to build its main
         request. `not_found_ok` returns a 404 response, which is empty or has only warnings, instead of raising. Raises
         ClientError.
         """
         content = None if body is None else encode_json(body)
         request = self.build(method, path, content, query, is_wrapped=is_wrapped)
-        if self.is_dry and not is_certain:
+        if self.is_dry and not ignore_dry_run:
             raise DryRun(request)
         reply = self._send_with_retries(request)
         if reply.status < 300 or (not_found_ok and reply.status == 404):
@@ -127,7 +127,9 @@ class Client:
         """Build a request with its URL and all its headers."""
         cleaned = clean_path(path)
         address = self._address
-        base = "http://localhost" if address.scheme == "unix" else shown_address(f"{address.scheme}://{address.netloc}")
+        base = (
+            "http://localhost" if address.scheme == "unix" else redact_address(f"{address.scheme}://{address.netloc}")
+        )
         prefix = "" if address.scheme == "unix" else address.path.rstrip("/")
         url = f"{base}{prefix}/v1/{encode_path(cleaned)}"
         if query:
@@ -152,35 +154,35 @@ class Client:
         upload: BinaryIO | None = None,
         query: Query | None = None,
         *,
-        patience_seconds: float = 0.0,
+        timeout_seconds: float = 0.0,
     ) -> http.client.HTTPResponse:
         """Send a request, optionally with a file as its body, and return the unread response.
 
-        The caller reads the response with `parts` and closes it. One redirect is followed, with the file rewound;
-        nothing else is retried. `patience_seconds` replaces the configured timeout if it is longer. Raises ClientError.
+        The caller reads the response with `iter_chunks` and closes it. One redirect is followed, with the file rewound;
+        nothing else is retried. `timeout_seconds` replaces the configured timeout if it is longer. Raises ClientError.
         """
         request = self.build(method, path, None, query, is_wrapped=False)
         if self.is_dry:
             raise DryRun(request)
         if upload is not None:
             request.headers["Content-Length"] = str(os.fstat(upload.fileno()).st_size)
-        response = self._open_response(request, upload, patience_seconds)
+        response = self._open_response(request, upload, timeout_seconds)
         if response.status < 300:
             return response
         if response.status in REDIRECTS and not self.settings.disable_redirects:
-            followed = self._redirected(request, response)
+            followed = self._follow_redirect(request, response)
             if followed is not None:
                 response.close()
                 if upload is not None:
                     upload.seek(0)
-                response = self._open_response(followed, upload, patience_seconds)
+                response = self._open_response(followed, upload, timeout_seconds)
                 if response.status < 300:
                     return response
         with response:
-            reply = Reply(response.status, dict(response.headers.items()), _read_body(response))
+            reply = Response(response.status, dict(response.headers.items()), _read_body(response))
         raise self._error(request, reply)
 
-    def _send_with_retries(self, request: Request) -> Reply:
+    def _send_with_retries(self, request: Request) -> Response:
         attempt = 0
         while True:
             reply = None
@@ -192,21 +194,21 @@ class Client:
             else:
                 if attempt >= self.settings.retries_max or not is_retryable(reply):
                     return reply
-            self._sleep(delay_seconds(attempt, reply))
+            self._sleep(compute_retry_delay(attempt, reply))
             attempt += 1
 
-    def _send(self, request: Request) -> Reply:
+    def _send(self, request: Request) -> Response:
         with self._open_response(request, None) as response:
-            reply = Reply(response.status, dict(response.headers.items()), _read_body(response))
+            reply = Response(response.status, dict(response.headers.items()), _read_body(response))
             if reply.status not in REDIRECTS or self.settings.disable_redirects:
                 return reply
-            followed = self._redirected(request, response)
+            followed = self._follow_redirect(request, response)
         if followed is None:
             return reply
         with self._open_response(followed, None) as response:
-            return Reply(response.status, dict(response.headers.items()), _read_body(response))
+            return Response(response.status, dict(response.headers.items()), _read_body(response))
 
-    def _redirected(self, request: Request, response: http.client.HTTPResponse) -> Request | None:
+    def _follow_redirect(self, request: Request, response: http.client.HTTPResponse) -> Request | None:
         """Return the request for the redirect's location, or None without one. Standbys redirect to the active node.
 
         The request carries the token, so only http(s) is followed, and never from TLS to plaintext. Raises
@@ -215,33 +217,33 @@ class Client:
         location = response.headers.get("Location", "")
         if not location:
             return None
-        here = urlsplit(request.url)
+        origin = urlsplit(request.url)
         try:
-            there = urlsplit(urljoin(request.url, location))
-            is_usable = there.scheme in {"http", "https"} and bool(there.hostname) and there.port != 0
+            target = urlsplit(urljoin(request.url, location))
+            is_usable = target.scheme in {"http", "https"} and bool(target.hostname) and target.port != 0
         except ValueError:
             is_usable = False
         if not is_usable:
             raise ConnectionFailed(request.method, request.url, "unusable redirect", is_retryable=False)
-        if here.scheme == "https" and there.scheme != "https":
+        if origin.scheme == "https" and target.scheme != "https":
             reason = "redirect would cause protocol downgrade"
             raise ConnectionFailed(request.method, request.url, reason, is_retryable=False)
-        return request._replace(url=urlunsplit(there))
+        return request._replace(url=urlunsplit(target))
 
     def _open_response(
-        self, request: Request, upload: BinaryIO | None, patience_seconds: float = 0.0
+        self, request: Request, upload: BinaryIO | None, timeout_seconds: float = 0.0
     ) -> http.client.HTTPResponse:
         settings = self.settings
-        if patience_seconds > settings.timeout_seconds:
-            settings = settings._replace(timeout_seconds=patience_seconds)
+        if timeout_seconds > settings.timeout_seconds:
+            settings = settings._replace(timeout_seconds=timeout_seconds)
         url = urlsplit(request.url)
         is_own = url.netloc == "localhost" and self._address.scheme == "unix"
         target = Target(url, (self._address.netloc + self._address.path) if is_own else "")
-        connection, of_proxy = open_connection(target, settings, self._load_tls)
-        where = urlunsplit(("", "", url.path, url.query, "")) if of_proxy is None else request.url
-        headers = {**request.headers, **(of_proxy or {}), "Connection": "close"}
+        connection, proxy_headers = open_connection(target, settings, self._load_tls)
+        where = urlunsplit(("", "", url.path, url.query, "")) if proxy_headers is None else request.url
+        headers = {**request.headers, **(proxy_headers or {}), "Connection": "close"}
         if self._address.username is not None and url.netloc == self._address.netloc.rpartition("@")[2]:
-            headers.setdefault("Authorization", credentials_of(self._address))  # like Go; never to another host
+            headers.setdefault("Authorization", build_basic_auth(self._address))  # like Go; never to another host
         try:
             if upload is None:
                 connection.request(request.method, where, body=request.body, headers=headers)
@@ -251,7 +253,7 @@ class Client:
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             is_final = isinstance(error, ssl.SSLError)
-            reason = failure_reason(error, request.url, called(connection))
+            reason = describe_failure(error, request.url, describe_peer(connection))
             raise ConnectionFailed(request.method, request.url, reason, is_retryable=not is_final) from error
         except ValueError as error:
             connection.close()
@@ -260,10 +262,10 @@ class Client:
     def _load_tls(self, settings: Settings) -> ssl.SSLContext:
         """Load the CAs and the client certificate once; the system's CAs take longer to load than a request."""
         if self._tls is None:
-            self._tls = tls_context(settings)
+            self._tls = create_tls_context(settings)
         return self._tls
 
-    def _error(self, request: Request, reply: Reply) -> APIError:
+    def _error(self, request: Request, reply: Response) -> APIError:
         errors, is_raw = _extract_errors(reply)
         return APIError(
             method=request.method,
@@ -284,24 +286,24 @@ def _send(
         connection.request(method, where, body=upload, headers=headers)
 
 
-def parts(read: Callable[[], bytes]) -> Iterator[bytes]:
-    """Yield the chunks of a response until `read` returns none. Raises ReplyInvalid if it stalls or is cut off."""
+def iter_chunks(read: Callable[[], bytes]) -> Iterator[bytes]:
+    """Yield the chunks of a response until `read` returns none. Raises ResponseInvalid if it stalls or is cut off."""
     try:
         yield from iter(read, b"")
     except TimeoutError as error:
-        raise ReplyInvalid("the server's answer stood still for too long; VAULT_CLIENT_TIMEOUT allows more") from error
+        raise ResponseInvalid("the server's response stalled; VAULT_CLIENT_TIMEOUT allows more") from error
     except (OSError, http.client.HTTPException) as error:
-        raise ReplyInvalid("the server's answer broke off") from error
+        raise ResponseInvalid("the server's response is truncated") from error
 
 
 def _read_body(response: http.client.HTTPResponse) -> bytes:
-    body = next(parts(lambda: response.read(REPLY_BYTES_MAX + 1)), b"")
-    if len(body) > REPLY_BYTES_MAX:
-        raise ReplyInvalid(f"the server's answer is longer than {REPLY_BYTES_MAX} bytes")
+    body = next(iter_chunks(lambda: response.read(RESPONSE_BYTES_MAX + 1)), b"")
+    if len(body) > RESPONSE_BYTES_MAX:
+        raise ResponseInvalid(f"the server's response is longer than {RESPONSE_BYTES_MAX} bytes")
     return body
 
 
-def _extract_errors(reply: Reply) -> tuple[list[str], bool]:
+def _extract_errors(reply: Response) -> tuple[list[str], bool]:
     if reply.status in REDIRECTS:
         place = next((value for name, value in reply.headers.items() if name.lower() == "location"), "")
         return [f"nothing was done: the server sends on to {place}, and this redirect was not followed"], False
@@ -311,7 +313,7 @@ def _extract_errors(reply: Reply) -> tuple[list[str], bool]:
         errors = answer.get("errors") or answer.get("warnings")
         if not errors and ("errors" in answer or "request_id" in answer):
             errors = []  # Vault sends no message when nothing exists at the path
-    except ReplyInvalid:
+    except ResponseInvalid:
         errors = None
     if isinstance(errors, list):
         return [str(line) for line in errors], False

@@ -4,7 +4,7 @@ import contextlib
 import os
 
 
-def write_whole(path: str, content: bytes, mode: int) -> None:
+def write_atomically(path: str, content: bytes, mode: int) -> None:
     """Replace a file atomically, with the given mode. A failure leaves the old file and no temporary file.
 
     Raises OSError.

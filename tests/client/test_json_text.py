@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.client.errors import ContentInvalid
-from strongroom_node.client.json_text import read_json, write_json
-from strongroom_node.client.request import encode_json, encode_query
+from strongroom_client.errors import ContentInvalid
+from strongroom_client.json_text import read_json, write_json
+from strongroom_client.request import encode_json, encode_query
 
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(max_size=5),

@@ -11,11 +11,12 @@ from pathlib import Path
 import pytest
 from support.fake_vault import FakeVault, running_fake
 
-from strongroom_node.client.client import Client, DryRun
-from strongroom_node.client.errors import APIError, ConnectionFailed, ReplyInvalid, SettingsInvalid
-from strongroom_node.client.request import Reply, curl_command
-from strongroom_node.client.retry import delay_seconds
-from strongroom_node.client.settings import Settings, settings_from_environment
+from strongroom_client.errors import APIError, ConnectionFailed, ResponseInvalid, SettingsInvalid
+from strongroom_client.request import format_curl_command
+from strongroom_client.response import Response
+from strongroom_client.retry import compute_retry_delay
+from strongroom_client.settings import Settings, settings_from_environment
+from strongroom_client.sync_client import DryRun, SyncClient
 
 
 class Naps:
@@ -26,8 +27,8 @@ class Naps:
         self.seconds.append(seconds)
 
 
-def client_of(vault: FakeVault, **settings: object) -> Client:
-    return Client(Settings(address=vault.address)._replace(**settings), "hvs.secret", sleep=Naps())
+def client_of(vault: FakeVault, **settings: object) -> SyncClient:
+    return SyncClient(Settings(address=vault.address)._replace(**settings), "hvs.secret", sleep=Naps())
 
 
 def test_headers_and_body(vault: FakeVault) -> None:
@@ -80,8 +81,8 @@ def test_redirect_is_followed_once_with_the_token_and_the_body(vault: FakeVault)
     with running_fake() as active:
         active.answer("PUT", "kv/a", {"data": {"k": 1}})
         vault.answer("PUT", "kv/a", status=307, Location=f"{active.address}/v1/kv/a")
-        reply = client_of(vault).call("PUT", "kv/a", {"x": 1})
-        assert reply.json() == {"data": {"k": 1}}
+        response = client_of(vault).call("PUT", "kv/a", {"x": 1})
+        assert response.json() == {"data": {"k": 1}}
         assert active.asked[0].headers["X-Vault-Token"] == "hvs.secret"
         assert active.asked[0].json == {"x": 1}
 
@@ -90,7 +91,7 @@ def test_a_password_in_the_address_is_sent_there_and_never_shown(vault: FakeVaul
     address = vault.address.replace("://", "://ann:p%40ss@")
     with running_fake() as active:
         vault.answer("GET", "kv/a", status=307, Location=f"{active.address}/v1/kv/a")
-        client = Client(Settings(address=address), "hvs.secret")
+        client = SyncClient(Settings(address=address), "hvs.secret")
         with pytest.raises(APIError):
             client.call("GET", "kv/a")
         assert "Authorization" not in active.asked[0].headers
@@ -99,7 +100,7 @@ def test_a_password_in_the_address_is_sent_there_and_never_shown(vault: FakeVaul
         client.with_token("").call("GET", "x")
     assert vault.asked[1].headers["Authorization"] == "Basic YW5uOnBAc3M="
     with pytest.raises(SettingsInvalid) as invalid:
-        Client(Settings(address=f"{address}x"), "")
+        SyncClient(Settings(address=f"{address}x"), "")
     for shown in (refused.value, invalid.value, client.settings.address, client.build("GET", "x").url):
         assert "127.0.0.1" in str(shown)
         assert "40ss" not in str(shown)
@@ -127,7 +128,7 @@ def test_strange_redirects_are_refused(vault: FakeVault, location: str) -> None:
 
 
 def test_the_token_never_leaves_tls_by_a_redirect() -> None:
-    client = Client(Settings(address="https://127.0.0.1:1"), "hvs.secret")
+    client = SyncClient(Settings(address="https://127.0.0.1:1"), "hvs.secret")
     request = client.build("GET", "kv/a")
 
     class Response:
@@ -135,7 +136,7 @@ def test_the_token_never_leaves_tls_by_a_redirect() -> None:
             self.headers = {"Location": "http://evil.example/v1/kv/a"}
 
     with pytest.raises(ConnectionFailed, match="protocol downgrade"):
-        client._redirected(request, Response())  # type: ignore[arg-type]
+        client._follow_redirect(request, Response())  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("status", [412, 429, 500, 502, 503])
@@ -144,7 +145,7 @@ def test_retries(vault: FakeVault, status: int) -> None:
     vault.answer("GET", "kv/a", {"errors": ["wait"]}, status=status)
     vault.answer("GET", "kv/a", {"data": {}})
     naps = Naps()
-    client = Client(Settings(address=vault.address, retries_max=2), "t", sleep=naps)
+    client = SyncClient(Settings(address=vault.address, retries_max=2), "t", sleep=naps)
     assert client.call("GET", "kv/a").status == 200
     assert naps.seconds == [1.0, 1.5]
 
@@ -173,7 +174,7 @@ def closed_port() -> int:
 def test_connection_refused() -> None:
     port = closed_port()
     naps = Naps()
-    client = Client(Settings(address=f"http://127.0.0.1:{port}", retries_max=1), "t", sleep=naps)
+    client = SyncClient(Settings(address=f"http://127.0.0.1:{port}", retries_max=1), "t", sleep=naps)
     with pytest.raises(ConnectionFailed) as failed:
         client.call("PUT", "kv/a", {})
     assert str(failed.value) == (
@@ -183,7 +184,7 @@ def test_connection_refused() -> None:
 
 
 def test_plain_server_for_a_tls_client(vault: FakeVault) -> None:
-    client = Client(Settings(address=vault.address.replace("http:", "https:")), "t")
+    client = SyncClient(Settings(address=vault.address.replace("http:", "https:")), "t")
     with pytest.raises(ConnectionFailed, match="server gave HTTP response to HTTPS client") as failed:
         client.call("GET", "kv/a")
     assert str(failed.value).endswith(f"; for a development server: export VAULT_ADDR={vault.address}")
@@ -201,14 +202,14 @@ def test_tls_server_for_a_plain_client() -> None:
         threading.Thread(target=server.handle_request, daemon=True).start()
         place = f"127.0.0.1:{server.server_address[1]}"
         with pytest.raises(ConnectionFailed) as failed:
-            Client(Settings(address=f"http://{place}"), "t").call("GET", "kv/a")
+            SyncClient(Settings(address=f"http://{place}"), "t").call("GET", "kv/a")
     assert str(failed.value).endswith(f"EOF; if this port speaks TLS, the address is https://{place}")
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1:8200", "localhost:8200", "vault.example.com"])
 def test_an_address_without_a_scheme(address: str) -> None:
     with pytest.raises(SettingsInvalid, match="http:// or https:// is missing"):
-        Client(Settings(address=address), "t")
+        SyncClient(Settings(address=address), "t")
 
 
 class UnixServer(socketserver.UnixStreamServer, ThreadingHTTPServer):
@@ -225,18 +226,18 @@ def test_unix_socket(tmp_path: Path) -> None:
     path = str(tmp_path / "vault.sock")
     with running_fake(UnixServer, server_address=path) as fake:
         fake.answer("GET", "sys/health", {"sealed": False})
-        reply = Client(Settings(address=f"unix://{path}"), "t").call("GET", "sys/health")
-        assert reply.json() == {"sealed": False}
+        response = SyncClient(Settings(address=f"unix://{path}"), "t").call("GET", "sys/health")
+        assert response.json() == {"sealed": False}
 
 
 def test_dry_client_sends_nothing_but_questions(vault: FakeVault) -> None:
     vault.answer("GET", "a", {"data": {}})
-    client = Client(Settings(address=vault.address), "hvs.secret", is_dry=True)
-    client.call("GET", "a", is_certain=True)
+    client = SyncClient(Settings(address=vault.address), "hvs.secret", is_dry=True)
+    client.call("GET", "a", ignore_dry_run=True)
     with pytest.raises(DryRun) as shown:
         client.call("PUT", "kv/$HOME/`x`", {"v": "it's"})
     assert len(vault.asked) == 1
-    text = curl_command(shown.value.request, "vault")
+    text = format_curl_command(shown.value.request, "vault")
     assert text == (
         'curl -X PUT -H "X-Vault-Request: true" -H "X-Vault-Token: $(vault print token)" '
         f'-d \'{{"v":"it\'"\'"\'s"}}\' "{vault.address}/v1/kv/%24HOME/%60x%60"'
@@ -244,23 +245,23 @@ def test_dry_client_sends_nothing_but_questions(vault: FakeVault) -> None:
 
 
 def test_shell_characters_in_headers_are_escaped(vault: FakeVault) -> None:
-    client = Client(Settings(address=vault.address, headers=(("Foo", '"$(id)`'),)), "", is_dry=True)
+    client = SyncClient(Settings(address=vault.address, headers=(("Foo", '"$(id)`'),)), "", is_dry=True)
     with pytest.raises(DryRun) as shown:
         client.call("GET", "a")
-    assert '-H "Foo: \\"\\$(id)\\`"' in curl_command(shown.value.request, "vault")
+    assert '-H "Foo: \\"\\$(id)\\`"' in format_curl_command(shown.value.request, "vault")
 
 
 @pytest.mark.parametrize("body", [b"not json", b"[1]", b"[" * 100_000, b'{"a":' + b"9" * 5000 + b"}"])
 def test_nonsense_answers(vault: FakeVault, body: bytes) -> None:
     vault.answer("GET", "a", body)
-    with pytest.raises(ReplyInvalid):
+    with pytest.raises(ResponseInvalid):
         client_of(vault).call("GET", "a").json()
 
 
 @pytest.mark.parametrize("token", ["a\nb", "a\r\nX-Evil: 1", "a\x00"])
 def test_token_cannot_split_a_request(vault: FakeVault, token: str) -> None:
     with pytest.raises(SettingsInvalid, match="non-printable") as failed:
-        Client(Settings(address=vault.address), token)
+        SyncClient(Settings(address=vault.address), token)
     assert token not in str(failed.value)
 
 
@@ -273,7 +274,7 @@ def test_settings_cannot_split_a_request(vault: FakeVault, settings: dict[str, o
 @pytest.mark.parametrize("address", ["127.0.0.1:8200", "http://", "file:///x", "http://[::1", "http://a:b", ""])
 def test_bad_addresses(address: str) -> None:
     with pytest.raises(SettingsInvalid, match="failed to create client: parse"):
-        Client(Settings(address=address), "t")
+        SyncClient(Settings(address=address), "t")
 
 
 def test_environment() -> None:
@@ -304,19 +305,19 @@ def test_bad_variables(name: str) -> None:
 
 def test_plain_proxy(vault: FakeVault) -> None:
     vault.answer("GET", "http://vault.invalid:1234/v1/kv/a", {"data": {"k": 1}})
-    client = Client(Settings(address="http://vault.invalid:1234", proxy=vault.address), "t")
+    client = SyncClient(Settings(address="http://vault.invalid:1234", proxy=vault.address), "t")
     assert client.call("GET", "kv/a").json() == {"data": {"k": 1}}
 
 
 def test_nothing_secret_in_reprs(vault: FakeVault) -> None:
     vault.answer("GET", "a", {"data": {"k": "hidden"}})
     client = client_of(vault)
-    reply = client.call("GET", "a")
-    assert "hidden" not in repr(reply)
-    assert "hidden" not in repr(reply.secret())
+    response = client.call("GET", "a")
+    assert "hidden" not in repr(response)
+    assert "hidden" not in repr(response.envelope())
     assert "hvs.secret" not in repr(client.build("GET", "a"))
     assert "hvs.secret" not in repr(client)
-    assert json.loads(reply.body)["data"]["k"] == "hidden"
+    assert json.loads(response.body)["data"]["k"] == "hidden"
     assert os.environ.get("VAULT_TOKEN", "") != "hvs.secret"
 
 
@@ -337,7 +338,7 @@ DATED = {"Date": "Sun, 20 Dec 2026 10:00:00 GMT"}
     ],
 )
 def test_the_client_waits_as_long_as_it_is_told(status: int, headers: dict[str, str], seconds: float) -> None:
-    assert delay_seconds(0, Reply(status, headers, b"")) == seconds
+    assert compute_retry_delay(0, Response(status, headers, b"")) == seconds
 
 
 def test_what_is_only_good_for_being_wrapped_is_wrapped(vault: FakeVault) -> None:

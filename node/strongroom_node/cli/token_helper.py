@@ -4,10 +4,10 @@ import os
 from collections.abc import Mapping
 from typing import Protocol
 
-from strongroom_node.client.environment import variable
-from strongroom_node.client.errors import ClientError
-from strongroom_node.client.files import write_whole
-from strongroom_node.client.texts import decode_document
+from strongroom_client.decoding import decode_document
+from strongroom_client.environment import variable
+from strongroom_client.errors import ClientError
+from strongroom_client.files import write_atomically
 
 TOKEN_FILE = ".vault-token"
 CONFIG_FILE = ".vault"
@@ -55,7 +55,7 @@ class FileTokenHelper:
     def store(self, token: str) -> None:
         """Write a new file that only its owner can read."""
         try:
-            write_whole(self.path, token.encode(), 0o600)
+            write_atomically(self.path, token.encode(), 0o600)
         except OSError as error:
             raise TokenHelperFailed(f"error storing token in {self.path}: {error.strerror}") from error
 
@@ -76,7 +76,7 @@ class ProgramTokenHelper:
         self._run("store", token.encode())
 
     def _run(self, verb: str, given: bytes = b"") -> bytes:
-        import subprocess  # noqa: PLC0415  -- heavy, and external helpers are rare
+        import subprocess
 
         try:
             done = subprocess.run(  # noqa: S603  -- no shell; the user's own configuration names the program
@@ -113,7 +113,7 @@ def _read_configured_program(path: str) -> str:
         return ""
     except OSError as error:
         raise TokenHelperFailed(f"error reading {path}: {error.strerror}") from error
-    from strongroom_node.hcl import Literal, parse  # noqa: PLC0415  -- slow to import, and the file is rare
+    from strongroom_node.hcl import Literal, parse
 
     try:
         found = parse(decode_document(content, path)).find("token_helper")

@@ -1,0 +1,39 @@
+"""Explains why a certificate or key file is unusable; OpenSSL reports only that loading failed."""
+
+import os
+import re
+from typing import Final
+
+CERTIFICATE: Final = "CERTIFICATE"
+KEY: Final = "PRIVATE KEY"
+_LABEL: Final = re.compile(rb"(?:^|\r)(?:\xef\xbb\xbf)?-----BEGIN ([A-Z0-9 ]+)-----", re.MULTILINE)
+_NAMES: Final = {CERTIFICATE: "certificate", KEY: "private key"}
+_BYTES_MAX: Final = 1 << 20
+
+
+def diagnose_pem_file(path: str | os.PathLike[str], wanted: str) -> str:
+    """Return an error message that starts with the path, or "" if the file holds PEM of the wanted type."""
+    try:
+        with open(path, "rb") as file:  # noqa: PTH123  -- the CLI imports this module, and pathlib adds 5 ms
+            data = file.read(_BYTES_MAX)
+    except OSError as error:
+        return f"{path}: {error.strerror}"
+    return diagnose_pem(data, str(path), wanted)
+
+
+def diagnose_pem(data: bytes, name: str, wanted: str) -> str:
+    """Check bytes that were already read, like `diagnose_pem_file`. `name` identifies their source."""
+    found = [label.decode() for label in _LABEL.findall(data)]
+    if any(label.endswith(wanted) for label in found):
+        return ""
+    if not data.strip():
+        reason = "it is empty"
+    elif found:
+        reason = f"it holds {found[0]}"
+    elif data.startswith((b"\xff\xfe", b"\xfe\xff")):
+        reason = "it is UTF-16, save it as UTF-8"
+    elif data.startswith(b"\x30"):
+        reason = "it is DER, which openssl turns into PEM"
+    else:
+        reason = f'no line begins with "-----BEGIN {wanted}-----"'
+    return f"{name}: no {_NAMES[wanted]} in PEM: {reason}"

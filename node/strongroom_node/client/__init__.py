@@ -1,1 +1,0 @@
-"""A small HTTP client for the Vault API, used by the command line."""
