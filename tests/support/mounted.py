@@ -8,7 +8,7 @@ import msgspec
 
 from strongroom_cluster.store import Store, open_store
 from strongroom_node.core.connections import Connections, OutsideSystem
-from strongroom_node.policy.template import IdentityContext, fill_text
+from strongroom_node.policy.template import IdentityContext, render_template
 from strongroom_node.sdk.engine import EngineType, MountContext
 from strongroom_node.sdk.errors import NotFound, UnsupportedOperation, UnsupportedPath
 from strongroom_node.sdk.fields import coerce_fields
@@ -98,7 +98,7 @@ class System:
         return None
 
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
-        return fill_text(text, IdentityContext(entity_id, entity_id) if entity_id else None, refused)
+        return render_template(text, IdentityContext(entity_id, entity_id) if entity_id else None, refused)
 
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
         """There are no policies here: every caller is like the root token."""

@@ -9,7 +9,7 @@ from strongroom_node.core.mounts import no_route
 from strongroom_node.core.parts import Parts
 from strongroom_node.core.router import Route, trim_trailing_slash
 from strongroom_node.policy.permission import Decision
-from strongroom_node.policy.store import PolicyUnread
+from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.cidr import address_in
 from strongroom_node.sdk.errors import (
     BadRequest,
@@ -179,12 +179,12 @@ class Pipeline:
         fields = _NO_FIELDS if declaration is None else declaration.fields
         try:
             acl, path = self._parts.rights.of(entry, request.identity_policies, at_once=False), request.path
-        except PolicyUnread:
+        except PolicyNotCompiled:
             acl, path = await self._parts.rights.read(entry, request.identity_policies), request.path
         if route is not None and declaration is not None and id(declaration) in route.names:
             spelling = route.spelling(declaration)
             if spelling is not None:
-                acl, path = acl.spelled(spelling), spelling.one(path)
+                acl, path = acl.with_spelling(spelling), spelling.one(path)
         decision: Decision = acl.check(
             request.operation, path, request.data, request.wrap_ttl, request.wrap_ttl > 0, fields
         )

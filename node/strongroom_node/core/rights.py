@@ -2,7 +2,7 @@
 
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.acl import ACL
-from strongroom_node.policy.store import PolicyStore, PolicyUnread
+from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
 from strongroom_node.sdk.token import TokenEntry
 
 
@@ -14,20 +14,20 @@ class Rights:
         self._identity = identity
 
     def of(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, at_once: bool = True) -> ACL:
-        """Return the caller's ACL. Unless `at_once` is set, raise PolicyUnread if compiling would be slow.
+        """Return the caller's ACL. Unless `at_once` is set, raise PolicyNotCompiled if compiling would be slow.
 
         Use `at_once` for requests that have passed the policy check, whose policies are already compiled.
         """
         names = entry.policies if not identity_policies else (*entry.policies, *identity_policies)
         context = self._identity.template_context(entry.entity_id) if entry.entity_id else None
-        return self._policies.compiled(names, context, at_once=at_once)
+        return self._policies.get_acl(names, context, inline=at_once)
 
     async def read(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> ACL:
         """Return the ACL of any caller, yielding to other requests while a slow compilation runs."""
         try:
             return self.of(entry, identity_policies, at_once=False)
-        except PolicyUnread:
+        except PolicyNotCompiled:
             pass
         context = self._identity.template_context(entry.entity_id) if entry.entity_id else None
-        await self._policies.read_ahead((*entry.policies, *identity_policies), context)
+        await self._policies.precompile((*entry.policies, *identity_policies), context)
         return self.of(entry, identity_policies)

@@ -14,7 +14,7 @@ from strongroom_node.expiration.lease import Making
 from strongroom_node.expiration.tasks import Tasks, task_key
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
-from strongroom_node.policy.template import fill_text
+from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.intents import Intent
 from strongroom_node.sdk.mount import Mount
@@ -77,7 +77,9 @@ class MountSystemView:
 
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
         """Fill in the identity templates of a string."""
-        return fill_text(text, self._services.identity.template_context(entity_id) if entity_id else None, refused)
+        return render_template(
+            text, self._services.identity.template_context(entity_id) if entity_id else None, refused
+        )
 
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
         """Return whether the caller's policies would allow the same request on another path of this mount."""

@@ -17,13 +17,13 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from strongroom_node.policy import capability
-from strongroom_node.policy.capability import capability_names
-from strongroom_node.policy.denials import OpenDenial
+from strongroom_node.policy.capability import list_capabilities
+from strongroom_node.policy.denials import WildcardDenial
 from strongroom_node.policy.permission import Decision, Permission
-from strongroom_node.policy.rules import Placed, Policy
+from strongroom_node.policy.rules import Policy, ResolvedRule
 from strongroom_node.policy.segments import EXACT, Entry
 from strongroom_node.policy.table import RuleTable
-from strongroom_node.policy.template import IdentityContext, fill_rules
+from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.request import LISTS, Operation
 from strongroom_node.sdk.spelling import Spelling
@@ -32,10 +32,10 @@ ROOT_POLICY: Final = "root"
 
 _ROOT: Final = Decision(allowed=True, is_root=True, sudo=True, granting_policies=(ROOT_POLICY,))
 _HELP: Final = Decision(allowed=True)
-_REFUSED: Final = Decision(allowed=False)
+_NOT_ALLOWED: Final = Decision(allowed=False)
 _NO_DATA: Final[dict[str, Any]] = {}
 _NO_FIELDS: Final[dict[str, Field]] = {}
-_NOTHING: Final = RuleTable(())
+_EMPTY_TABLE: Final = RuleTable(())
 _DENIED: Final = Permission(bits=capability.DENY)
 
 
@@ -46,36 +46,46 @@ class ACL:
     with the `shared` rules of the same patterns. `denials` are deny rules whose templates cannot be safely filled in.
     """
 
-    __slots__ = ("_denials", "_exact", "_own", "_own_exact", "_own_wild", "_shared", "_spelled", "expires", "is_root")
+    __slots__ = (
+        "_by_spelling",
+        "_denials",
+        "_exact",
+        "_own",
+        "_own_exact",
+        "_own_wildcards",
+        "_shared",
+        "expires",
+        "is_root",
+    )
 
     def __init__(
         self,
         shared: RuleTable,
-        own: RuleTable = _NOTHING,
-        denials: tuple[OpenDenial, ...] = (),
+        own: RuleTable = _EMPTY_TABLE,
+        denials: tuple[WildcardDenial, ...] = (),
         *,
         is_root: bool = False,
     ) -> None:
         self.is_root = is_root
-        ends = (shared.expires, own.expires, *(denial.expires for denial in denials))
-        self.expires: float = min((end for end in ends if end), default=0.0)
+        expiries = (shared.expires, own.expires, *(denial.expires for denial in denials))
+        self.expires: float = min((expiry for expiry in expiries if expiry), default=0.0)
         """Unix time at which the first rule expires and the ACL must be rebuilt; 0 for never."""
         self._shared, self._own, self._denials = shared, own, denials
-        self._own_wild = own if own.has_wildcards else None
+        self._own_wildcards = own if own.has_wildcards else None
         self._exact, self._own_exact = shared.exact, own.exact
-        self._spelled: dict[Spelling, ACL] = {}
+        self._by_spelling: dict[Spelling, ACL] = {}
 
-    def spelled(self, spelling: Spelling) -> "ACL":
+    def with_spelling(self, spelling: Spelling) -> "ACL":
         """Return an ACL for paths with a name that has several spellings; check it with the full canonical path."""
         if self.is_root:
             return self
-        found = self._spelled.get(spelling)
-        if found is None:
-            shared = self._shared.spelled(spelling)
-            own = self._own if self._own is _NOTHING else self._own.spelled(spelling, shared)
-            denials = (OpenDenial(spelling.one(denial.pattern), denial.expires) for denial in self._denials)
-            found = self._spelled[spelling] = ACL(shared, own, tuple(denials))
-        return found
+        acl = self._by_spelling.get(spelling)
+        if acl is None:
+            shared = self._shared.with_spelling(spelling)
+            own = self._own if self._own is _EMPTY_TABLE else self._own.with_spelling(spelling, shared)
+            denials = (WildcardDenial(spelling.one(denial.pattern), denial.expires) for denial in self._denials)
+            acl = self._by_spelling[spelling] = ACL(shared, own, tuple(denials))
+        return acl
 
     def check(
         self,
@@ -99,7 +109,7 @@ class ACL:
         elif permission is None and (entry := self._match_wildcard(path)) is not None:
             permission = entry[1]
         if permission is None:
-            return _HELP if operation is Operation.HELP else _REFUSED
+            return _HELP if operation is Operation.HELP else _NOT_ALLOWED
         decision = permission.decisions.get(operation)
         if decision is not None:
             return decision
@@ -120,14 +130,14 @@ class ACL:
         exact = self._own_exact.get(path) or self._exact.get(path)
         entry = self._match_wildcard(path) if exact is None else (EXACT, exact)
         for denial in self._denials:
-            priority = denial.priority(path)
+            priority = denial.match_priority(path)
             if priority is not None and (entry is None or priority >= entry[0]):
                 entry = priority, _DENIED
         return entry
 
     def _match_wildcard(self, path: str) -> Entry | None:
-        shared = self._shared.wild(path)
-        own = None if self._own_wild is None else self._own_wild.wild(path)
+        shared = self._shared.match_wildcard(path)
+        own = None if self._own_wildcards is None else self._own_wildcards.match_wildcard(path)
         return own if own is not None and (shared is None or own[0] >= shared[0]) else shared
 
     def capabilities(self, path: str) -> list[str]:
@@ -135,23 +145,23 @@ class ACL:
         if self.is_root:
             return ["root"]
         permission = self._find_permission(Operation.LIST, path)
-        return list(capability_names(0 if permission is None else permission.bits))
+        return list(list_capabilities(0 if permission is None else permission.bits))
 
     def has_mount_access(self, prefix: str) -> bool:
         """Return whether anything is permitted at or below a mount path, given with its trailing slash."""
         if self.is_root or self.capabilities(prefix) != ["deny"]:
             return True
         # An exact rule on the mount path applies only to that path, not to the paths below it.
-        wild = self._match_wildcard(prefix)
-        if wild is not None and wild[1].grants:
+        wildcard = self._match_wildcard(prefix)
+        if wildcard is not None and wildcard[1].grants:
             return True
         return self._shared.grants_below(prefix) or self._own.grants_below(prefix)
 
-    def resultant(self) -> dict[str, Any]:
+    def describe_resultant(self) -> dict[str, Any]:
         """Return the data of sys/internal/ui/resultant-acl. As in Vault, segment rules are omitted."""
         if self.is_root:
             return {"root": True}
-        (exact, globs), (own_exact, own_globs) = self._shared.shown(), self._own.shown()
+        (exact, globs), (own_exact, own_globs) = self._shared.describe(), self._own.describe()
         return {"root": False, "exact_paths": exact | own_exact, "glob_paths": globs | own_globs}
 
 
@@ -164,11 +174,11 @@ def _choose_list_rule(slashed: Entry | None, bare: Entry | None) -> Entry | None
     return bare if bare[0] == EXACT != slashed[0] else slashed
 
 
-ROOT: Final = ACL(_NOTHING, is_root=True)
+ROOT: Final = ACL(_EMPTY_TABLE, is_root=True)
 """The rules of the policy `root`, which allows everything."""
 
 
-class Bundle:
+class PolicySet:
     """The policies for one list of policy names, at one generation of the store.
 
     Rules common to all callers are compiled once; only templated rules are compiled per caller.
@@ -181,28 +191,28 @@ class Bundle:
         self.generation = generation
         self.policies = policies
         self.is_root = [policy.name for policy in policies] == [ROOT_POLICY]
-        self.templated = tuple(placed for placed in _iter_rules(policies) if placed[2].is_templated)
+        self.templated = tuple(resolved for resolved in _iter_rules(policies) if resolved[2].is_templated)
         self._shared: RuleTable | None = None
 
-    def compiled(self, identity: IdentityContext | None, now: float) -> ACL:
+    def compile_acl(self, identity: IdentityContext | None, now: float) -> ACL:
         """Return a caller's ACL at `now` (Unix seconds). Combined with other policies, `root` grants nothing."""
         if self.is_root:
             return ROOT
         shared = self._shared
         if shared is None or (shared.expires and now >= shared.expires):
-            plain = (placed for placed in _iter_rules(self.policies) if not placed[2].is_templated)
+            plain = (resolved for resolved in _iter_rules(self.policies) if not resolved[2].is_templated)
             shared = self._shared = RuleTable(plain, now)
         if not self.templated:
             return ACL(shared)
-        filled, denials = fill_rules(self.templated, identity)
+        rendered, denials = render_rules(self.templated, identity)
         denials = tuple(denial for denial in denials if not denial.expires or now < denial.expires)
-        return ACL(shared, RuleTable(filled, now, shared), denials)
+        return ACL(shared, RuleTable(rendered, now, shared), denials)
 
 
 def compile_policies(policies: Iterable[Policy], now: float = 0.0, identity: IdentityContext | None = None) -> ACL:
     """Compile policies into an ACL that is valid at `now` (Unix seconds)."""
-    return Bundle(tuple(policies)).compiled(identity, now)
+    return PolicySet(tuple(policies)).compile_acl(identity, now)
 
 
-def _iter_rules(policies: Iterable[Policy]) -> Iterable[Placed]:
+def _iter_rules(policies: Iterable[Policy]) -> Iterable[ResolvedRule]:
     return ((policy.name, rule.path, rule) for policy in policies for rule in policy.rules)

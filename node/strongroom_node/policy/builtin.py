@@ -3,10 +3,10 @@
 from typing import Final
 
 DEFAULT_TEXT: Final = """
-# What every token may do, unless it was made without this policy.
+# The permissions of every token, unless it was created without this policy.
 # It can be changed; it cannot be deleted.
 
-# See what this token is, make it last longer, give it up.
+# Look up, renew and revoke the token itself.
 path "auth/token/lookup-self" {
     capabilities = ["read"]
 }
@@ -17,7 +17,7 @@ path "auth/token/revoke-self" {
     capabilities = ["update"]
 }
 
-# Ask what this token may do on a path.
+# Query the token's own capabilities on a path.
 path "sys/capabilities-self" {
     capabilities = ["update"]
 }
@@ -30,12 +30,12 @@ path "identity/entity/name/{{identity.entity.name}}" {
     capabilities = ["read"]
 }
 
-# The sum of all policies of this token, which user interfaces ask for.
+# The token's merged ACL, for user interfaces.
 path "sys/internal/ui/resultant-acl" {
     capabilities = ["read"]
 }
 
-# Look up or renew a lease whose id is known.
+# Look up or renew a lease by its ID.
 path "sys/leases/lookup" {
     capabilities = ["update"]
 }
@@ -48,7 +48,7 @@ path "cubbyhole/*" {
     capabilities = ["create", "read", "update", "delete", "list"]
 }
 
-# Wrap values, look at a wrapping token, unwrap.
+# Wrap values, look up a wrapping token, and unwrap.
 path "sys/wrapping/wrap" {
     capabilities = ["update"]
 }
@@ -59,7 +59,7 @@ path "sys/wrapping/unwrap" {
     capabilities = ["update"]
 }
 
-# Hashes of given data.
+# Hash data.
 path "sys/tools/hash" {
     capabilities = ["update"]
 }

@@ -31,7 +31,7 @@ BITS: Final = {
 }
 """Vault's names, and OpenBao's `scan`."""
 
-OLD_POLICIES: Final = {
+LEGACY_POLICIES: Final = {
     "deny": DENY,
     "read": READ | LIST,
     "write": CREATE | READ | UPDATE | DELETE | LIST,
@@ -39,7 +39,7 @@ OLD_POLICIES: Final = {
 }
 """The capabilities of the legacy syntax `policy = "..."`."""
 
-NEEDED: Final = {
+REQUIRED: Final = {
     Operation.READ: READ,
     Operation.HEAD: READ,
     Operation.CREATE: CREATE,
@@ -57,7 +57,7 @@ NEEDED: Final = {
 _GRANTS: Final = tuple(sorted((name, bit) for name, bit in BITS.items() if bit != DENY))
 
 
-def capability_names(bits: int) -> tuple[str, ...]:
+def list_capabilities(bits: int) -> tuple[str, ...]:
     """Return the sorted capability names, or `("deny",)` for no capabilities or an explicit deny."""
     if bits & DENY or not bits:
         return ("deny",)

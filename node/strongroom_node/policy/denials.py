@@ -5,11 +5,11 @@ from typing import Final
 
 from strongroom_node.policy.segments import EXACT, Priority
 
-HOLE: Final = "\0"
+PLACEHOLDER: Final = "\0"
 """Placeholder for a template value that is unsafe in a path. It never occurs in a request path."""
 
 
-class OpenDenial:
+class WildcardDenial:
     """A deny rule that matches any segment in the position of its template.
 
     Its priority for a path is the one it would have for a caller whose template value is that path's segment. No choice
@@ -19,7 +19,7 @@ class OpenDenial:
     __slots__ = ("_expression", "_is_prefix", "_parts", "expires", "pattern")
 
     def __init__(self, pattern: str, expires: float = 0.0) -> None:
-        """Compile `pattern`, which has `HOLE` for each unusable value. `expires` is the rule's expiry."""
+        """Compile `pattern`, which has `PLACEHOLDER` for each unusable value. `expires` is the rule's expiry."""
         self.pattern = pattern
         self.expires = expires
         self._is_prefix = pattern.endswith("*")
@@ -27,13 +27,13 @@ class OpenDenial:
         form = "/".join(map(_build_segment_regex, self._parts))
         self._expression = re.compile(f"({form}){'.*' if self._is_prefix else ''}", re.DOTALL)
 
-    def priority(self, path: str) -> Priority | None:
+    def match_priority(self, path: str) -> Priority | None:
         """Return the rule's priority for a path, or None if the path does not match."""
-        found = self._expression.fullmatch(path)
-        if found is None:
+        match = self._expression.fullmatch(path)
+        if match is None:
             return None
-        given = found[1].split("/")
-        parts = ["+" if part == "+" else mine for part, mine in zip(self._parts, given, strict=True)]
+        segments = match[1].split("/")
+        parts = ["+" if part == "+" else segment for part, segment in zip(self._parts, segments, strict=True)]
         encoded = "/".join(parts).encode()
         count = self._parts.count("+")
         if not count:
@@ -46,12 +46,12 @@ class OpenDenial:
 def _build_segment_regex(part: str) -> str:
     """Build the regular expression for one segment.
 
-    An atomic group matches the text between two holes at its first occurrence. Backtracking would find no further
-    matches, and takes minutes on a long path.
+    An atomic group matches the text between two placeholders at its first occurrence. Backtracking would find no
+    further matches, and takes minutes on a long path.
     """
     if part == "+":
         return "[^/]*"
-    first, *between = map(re.escape, part.split(HOLE))
+    first, *between = map(re.escape, part.split(PLACEHOLDER))
     if not between:
         return first
     last = between.pop()

@@ -8,7 +8,7 @@ from strongroom_node.sdk.fields import Field, FieldInvalid
 
 Fields = Mapping[str, Field]
 
-_UNREADABLE: Final = object()
+_INVALID: Final = object()
 """Sentinel for a value that does not parse as its field's type, so that the request will fail."""
 
 
@@ -45,11 +45,11 @@ def _is_any_denied(data: Mapping[str, Any], denied: ParameterValues, fields: Fie
 
 
 def _are_all_allowed(data: Mapping[str, Any], allowed: ParameterValues, fields: Fields) -> bool:
-    others_too = "*" in allowed
+    allows_others = "*" in allowed
     for name, value in data.items():
         values = allowed.get(name.lower())
         if values is None:
-            if not others_too:
+            if not allows_others:
                 return False
         elif values and not any(_is_allowed(value, one, fields.get(name)) for one in values):
             return False
@@ -60,22 +60,26 @@ def _is_denied(value: Any, pattern: Any, field: Field | None) -> bool:
     """Return whether a value matches or may be equivalent to a denied one, ignoring case and list order."""
     if _is_match(value, pattern):
         return True
-    read = _UNREADABLE if field is None else _parse_value(field, value)
-    if field is None or read is _UNREADABLE:
+    parsed = _INVALID if field is None else _parse_value(field, value)
+    if field is None or parsed is _INVALID:
         return False
-    wanted = _parse_value(field, pattern)
-    if isinstance(read, list):
-        texts = [_fold_case(item) for item in read]
+    parsed_pattern = _parse_value(field, pattern)
+    if isinstance(parsed, list):
+        texts = [_fold_case(item) for item in parsed]
         if isinstance(pattern, str) and any(_is_glob_match(_fold_case(pattern), text) for text in texts):
             return True
-        return isinstance(wanted, list) and bool(texts) and sorted(texts) == sorted(map(_fold_case, wanted))
+        return (
+            isinstance(parsed_pattern, list)
+            and bool(texts)
+            and sorted(texts) == sorted(map(_fold_case, parsed_pattern))
+        )
     if (
         isinstance(pattern, str)
-        and not isinstance(read, dict)
-        and _is_glob_match(_fold_case(pattern), _fold_case(read))
+        and not isinstance(parsed, dict)
+        and _is_glob_match(_fold_case(pattern), _fold_case(parsed))
     ):
         return True
-    return _is_match(read, wanted)
+    return _is_match(parsed, parsed_pattern)
 
 
 def _is_allowed(value: Any, pattern: Any, field: Field | None) -> bool:
@@ -86,20 +90,20 @@ def _is_allowed(value: Any, pattern: Any, field: Field | None) -> bool:
     """
     if field is None:
         return _is_match(value, pattern)
-    read = _parse_value(field, value)
-    if read is not _UNREADABLE and _is_match(read, _parse_value(field, pattern)):
+    parsed = _parse_value(field, value)
+    if parsed is not _INVALID and _is_match(parsed, _parse_value(field, pattern)):
         return True
-    if isinstance(read, list) and isinstance(pattern, str) and "," not in pattern:
-        return bool(read) and all(isinstance(item, str) and _is_glob_match(pattern, item) for item in read)
+    if isinstance(parsed, list) and isinstance(pattern, str) and "," not in pattern:
+        return bool(parsed) and all(isinstance(item, str) and _is_glob_match(pattern, item) for item in parsed)
     return _is_match(value, pattern)
 
 
 def _parse_value(field: Field, value: Any) -> Any:
     try:
         field.check_size(value)
-        return _UNREADABLE if value is None else field.meaning(value)
+        return _INVALID if value is None else field.meaning(value)
     except FieldInvalid:
-        return _UNREADABLE
+        return _INVALID
 
 
 def _fold_case(value: Any) -> str:

@@ -14,8 +14,8 @@ from strongroom_node.policy.template import TemplateInvalid, check_template
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 
 _TOP_KEYS: Final = frozenset({"name", "path"})
-_WITHOUT_EFFECT: Final = ("mfa_methods", "control_group")
-_USUAL_KEYS: Final = frozenset({"capabilities"})
+_IGNORED_KEYS: Final = ("mfa_methods", "control_group")
+_COMMON_KEYS: Final = frozenset({"capabilities"})
 """The only key of most rules, which lets the parser skip parameters, TTLs and limits."""
 _PATH_KEYS: Final = frozenset(
     {
@@ -30,7 +30,7 @@ _PATH_KEYS: Final = frozenset(
         "pagination_limit",
         "expiration",
         "subscribe_event_types",  # restricts event subscriptions, which are not supported
-        *_WITHOUT_EFFECT,
+        *_IGNORED_KEYS,
     }
 )
 
@@ -42,7 +42,7 @@ class PolicyInvalid(ValueError):
         super().__init__(f"failed to parse policy: {reason}")
 
 
-class _Fault(ValueError):
+class _ParseError(ValueError):
     """A parse error without the prefix that PolicyInvalid adds."""
 
 
@@ -65,15 +65,15 @@ def parse_policy(name: str, text: str) -> Policy:
         for path, body in _iter_path_blocks(tree):
             names = {item.name for item in body.items}
             rules.append(_parse_rule(path, body, names))
-            warnings += [f"path {_quote_string(path)}: {key} has no effect" for key in _WITHOUT_EFFECT if key in names]
+            warnings += [f"path {_quote_string(path)}: {key} has no effect" for key in _IGNORED_KEYS if key in names]
         return Policy(name, tuple(rules), text, tuple(warnings))
     except hcl.HCLError as error:
         raise PolicyInvalid(f"{error}{error.hint}") from None
-    except _Fault as error:
+    except _ParseError as error:
         raise PolicyInvalid(str(error)) from None
 
 
-def errors_occurred(reasons: Sequence[str]) -> str:
+def format_multierror(reasons: Sequence[str]) -> str:
     """Format several errors like Go's multierror."""
     head = "1 error occurred:" if len(reasons) == 1 else f"{len(reasons)} errors occurred:"
     return head + "".join(f"\n\t* {reason}" for reason in reasons) + "\n\n"
@@ -84,14 +84,14 @@ def _quote_string(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)
 
 
-def _check_keys(tree: hcl.ObjectValue, known: frozenset[str], prefix: str = "") -> None:
+def _check_keys(tree: hcl.ObjectValue, valid_keys: frozenset[str], prefix: str = "") -> None:
     reasons = [
         f"{prefix}invalid key {_quote_string(item.name)} on line {item.assign_line}"
         for item in tree.items
-        if item.name not in known
+        if item.name not in valid_keys
     ]
     if reasons:
-        raise _Fault(errors_occurred(reasons))
+        raise _ParseError(format_multierror(reasons))
 
 
 def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectValue]]:
@@ -100,7 +100,7 @@ def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectVa
         if isinstance(value, hcl.ObjectValue):
             continue
         if not isinstance(value, hcl.ListValue) or not all(isinstance(part, hcl.ObjectValue) for part in value.items):
-            raise _Fault(f"At {item.value.position}: path must be a block with a path as its name")
+            raise _ParseError(f"At {item.value.position}: path must be a block with a path as its name")
     for block in hcl.blocks(tree, "path"):
         yield block.labels[0] if block.labels else "path", block.body
 
@@ -109,15 +109,15 @@ def _parse_rule(written: str, body: hcl.ObjectValue, names: set[str]) -> PathRul
     try:
         check_template(written)
     except TemplateInvalid as error:
-        raise _Fault(f"failed to validate policy templating: {error}") from None
+        raise _ParseError(f"failed to validate policy templating: {error}") from None
     if not names <= _PATH_KEYS:
         _check_keys(body, _PATH_KEYS, f"path {_quote_string(written)}: ")
     path = written.removeprefix("/")
     if "+*" in path:
-        raise _Fault(f"path {_quote_string(path)}: invalid use of wildcards ('+*' is forbidden)")
+        raise _ParseError(f"path {_quote_string(path)}: invalid use of wildcards ('+*' is forbidden)")
     try:
         bits = _parse_capabilities(body)
-        if names <= _USUAL_KEYS:
+        if names <= _COMMON_KEYS:
             return PathRule(path, bits)
         if bits & capability.DENY:
             return PathRule(path, capability.DENY, expires=_parse_expiration(body))
@@ -132,10 +132,10 @@ def _parse_rule(written: str, body: hcl.ObjectValue, names: set[str]) -> PathRul
             page_limit=_parse_page_limit(body),
             expires=_parse_expiration(body),
         )
-    except _Fault as error:
-        raise _Fault(f"path {_quote_string(written)}: {error}") from None
+    except _ParseError as error:
+        raise _ParseError(f"path {_quote_string(written)}: {error}") from None
     if 0 < rule.max_wrapping_ttl < rule.min_wrapping_ttl:
-        raise _Fault("max_wrapping_ttl cannot be less than min_wrapping_ttl")
+        raise _ParseError("max_wrapping_ttl cannot be less than min_wrapping_ttl")
     return rule
 
 
@@ -143,14 +143,14 @@ def _parse_capabilities(body: hcl.ObjectValue) -> int:
     bits = 0
     old = _parse_string(body.find("policy"), "policy")
     if old:
-        if old not in capability.OLD_POLICIES:
-            raise _Fault(f"invalid policy {_quote_string(old)}")
-        bits = capability.OLD_POLICIES[old]
+        if old not in capability.LEGACY_POLICIES:
+            raise _ParseError(f"invalid policy {_quote_string(old)}")
+        bits = capability.LEGACY_POLICIES[old]
     for name in _parse_strings(body, "capabilities"):
         if name == "deny" or bits & capability.DENY:
             return capability.DENY
         if name not in capability.BITS:
-            raise _Fault(f"invalid capability {_quote_string(name)}")
+            raise _ParseError(f"invalid capability {_quote_string(name)}")
         bits |= capability.BITS[name]
     return bits
 
@@ -159,28 +159,28 @@ def _parse_string(value: hcl.Value | None, name: str) -> str:
     if value is None:
         return ""
     if not isinstance(value, hcl.Literal) or value.kind in (hcl.Kind.BOOL, hcl.Kind.NULL):
-        raise _Fault(f"At {value.position}: {name} must be a string")
+        raise _ParseError(f"At {value.position}: {name} must be a string")
     return value.text
 
 
 def _parse_strings(body: hcl.ObjectValue, name: str) -> Iterator[str]:
     for item in body.named(name):
         if not isinstance(item.value, hcl.ListValue):
-            raise _Fault(f"At {item.value.position}: {name} must be a list of strings")
+            raise _ParseError(f"At {item.value.position}: {name} must be a list of strings")
         for part in item.value.items:
             yield _parse_string(part, f"each of {name}")
 
 
 def _parse_parameters(body: hcl.ObjectValue, name: str) -> dict[str, tuple[Any, ...]]:
-    found: dict[str, list[Any]] = {}
+    parameters: dict[str, list[Any]] = {}
     for item in body.named(name):
         if not isinstance(item.value, hcl.ObjectValue):
-            raise _Fault(f"At {item.value.position}: {name} must be an object")
+            raise _ParseError(f"At {item.value.position}: {name} must be an object")
         for entry in item.value.items:
             if not isinstance(entry.value, hcl.ListValue):
-                raise _Fault(f"At {entry.value.position}: {name}: the values of a parameter must be a list")
-            found.setdefault(entry.name.lower(), []).extend(hcl.plain_value(part) for part in entry.value.items)
-    return {name: tuple(values) for name, values in found.items()}
+                raise _ParseError(f"At {entry.value.position}: {name}: the values of a parameter must be a list")
+            parameters.setdefault(entry.name.lower(), []).extend(hcl.plain_value(part) for part in entry.value.items)
+    return {name: tuple(values) for name, values in parameters.items()}
 
 
 def _parse_ttl(body: hcl.ObjectValue, name: str) -> float:
@@ -190,9 +190,9 @@ def _parse_ttl(body: hcl.ObjectValue, name: str) -> float:
     try:
         seconds = parse_duration(_parse_string(value, name))
     except DurationInvalid as error:
-        raise _Fault(f"error parsing {name}: {error}") from None
+        raise _ParseError(f"error parsing {name}: {error}") from None
     if seconds < 0:
-        raise _Fault(f"error parsing {name}: it cannot be negative")
+        raise _ParseError(f"error parsing {name}: it cannot be negative")
     return seconds
 
 
@@ -201,7 +201,7 @@ def _parse_page_limit(body: hcl.ObjectValue) -> int:
     try:
         return max(0, int(text or "0"))
     except ValueError:
-        raise _Fault(f'strconv.ParseInt: parsing "{text}": invalid syntax') from None
+        raise _ParseError(f'strconv.ParseInt: parsing "{text}": invalid syntax') from None
 
 
 def _parse_expiration(body: hcl.ObjectValue) -> float:
@@ -215,4 +215,4 @@ def _parse_expiration(body: hcl.ObjectValue) -> float:
         moment = datetime.fromisoformat(text)
         return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
     except (ValueError, OverflowError):
-        raise _Fault("invalid expiration time: could not parse string as date and time") from None
+        raise _ParseError("invalid expiration time: could not parse string as date and time") from None

@@ -33,7 +33,7 @@ class Decision:
     @property
     def capabilities(self) -> tuple[str, ...]:
         """Return the sorted names of the capabilities that the matching rule grants."""
-        return ("root",) if self.is_root else capability.capability_names(self.capability_bits)
+        return ("root",) if self.is_root else capability.list_capabilities(self.capability_bits)
 
 
 @dataclass(slots=True)
@@ -100,7 +100,7 @@ class Permission:
             allowed,
             sudo=bool(self.bits & capability.SUDO),
             capability_bits=self.bits,
-            granting_policies=self.grants.get(capability.NEEDED[operation], ()),
+            granting_policies=self.grants.get(capability.REQUIRED[operation], ()),
             page_limit=self.page_limit if operation in _PAGED else 0,
         )
 
@@ -108,7 +108,7 @@ class Permission:
         self, operation: Operation, data: dict[str, Any], wrap_ttl: float, has_wrap: bool, fields: Mapping[str, Field]
     ) -> Decision:
         """Authorize an operation. The decision is cached in `decisions` if it depends only on the operation."""
-        if not self.bits & capability.NEEDED[operation]:
+        if not self.bits & capability.REQUIRED[operation]:
             return self.decisions.setdefault(operation, self._build_decision(operation, allowed=False))
         if not self._is_constrained(operation):
             return self.decisions.setdefault(operation, self._build_decision(operation, allowed=True))
@@ -128,42 +128,42 @@ class Permission:
         """Check `limit` against the page limit. If omitted and not required, the response is truncated instead."""
         if not self.page_limit:
             return True
-        asked = data.get("limit")
-        if asked is None:
+        limit = data.get("limit")
+        if limit is None:
             return not any(name.lower() == "limit" for name in self.required)
         try:
-            return asked == "max" or 0 < int(asked) <= self.page_limit
+            return limit == "max" or 0 < int(limit) <= self.page_limit
         except (TypeError, ValueError):
             return False
 
-    def shown(self) -> dict[str, Any]:
+    def describe(self) -> dict[str, Any]:
         """Format this permission for sys/internal/ui/resultant-acl."""
-        made: dict[str, Any] = {"capabilities": list(capability.capability_names(self.bits))}
+        description: dict[str, Any] = {"capabilities": list(capability.list_capabilities(self.bits))}
         if self.min_wrapping_ttl:
-            made["min_wrapping_ttl"] = int(self.min_wrapping_ttl)
+            description["min_wrapping_ttl"] = int(self.min_wrapping_ttl)
         if self.max_wrapping_ttl:
-            made["max_wrapping_ttl"] = int(self.max_wrapping_ttl)
+            description["max_wrapping_ttl"] = int(self.max_wrapping_ttl)
         if self.allowed:
-            made["allowed_parameters"] = {name: list(values) for name, values in self.allowed.items()}
+            description["allowed_parameters"] = {name: list(values) for name, values in self.allowed.items()}
         if self.denied:
-            made["denied_parameters"] = {name: list(values) for name, values in self.denied.items()}
+            description["denied_parameters"] = {name: list(values) for name, values in self.denied.items()}
         if self.required:
-            made["required_parameters"] = list(self.required)
-        return made
+            description["required_parameters"] = list(self.required)
+        return description
 
 
-def _choose_lower_limit(mine: float, other: float) -> float:
+def _choose_lower_limit(current: float, other: float) -> float:
     """Return the lower of two limits, where 0 means no limit."""
-    return min(mine, other) if mine and other else mine or other
+    return min(current, other) if current and other else current or other
 
 
-def _merge_parameters(mine: dict[str, deque[Any]], other: ParameterValues) -> None:
+def _merge_parameters(current: dict[str, deque[Any]], other: ParameterValues) -> None:
     """Combine the values of each parameter, latest first. An empty list (any value) overrides the others."""
     for name, values in other.items():
-        known = mine.get(name)
-        if known is None:
-            mine[name] = deque(values)
-        elif known and values:
-            known.extendleft(reversed(values))
+        existing = current.get(name)
+        if existing is None:
+            current[name] = deque(values)
+        elif existing and values:
+            existing.extendleft(reversed(values))
         else:
-            known.clear()
+            existing.clear()

@@ -8,7 +8,7 @@ ParameterValues: TypeAlias = Mapping[str, Sequence[Any]]
 """Allowed or denied values by lowercase parameter name. An empty list means any value."""
 
 
-Placed: TypeAlias = tuple[str, str, "PathRule"]
+ResolvedRule: TypeAlias = tuple[str, str, "PathRule"]
 """The policy name, the path with its templates filled in, and the rule."""
 
 

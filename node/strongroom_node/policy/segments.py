@@ -34,10 +34,10 @@ class _Node:
         self.grants = False
         """Whether any rule at or below this node grants a capability."""
 
-    def ending(self, part: str) -> list[Entry]:
+    def match_tails(self, part: str) -> list[Entry]:
         """Return the rules ending in `*` that match a path whose next segment is `part`."""
-        found = (self.tails.get(part[:length]) for length in self.lengths if length <= len(part))
-        return [entry for entry in found if entry is not None]
+        matches = (self.tails.get(part[:length]) for length in self.lengths if length <= len(part))
+        return [entry for entry in matches if entry is not None]
 
 
 class SegmentRules:
@@ -74,26 +74,26 @@ class SegmentRules:
         else:
             node.here = (priority, permission)
 
-    def best(self, path: str) -> Entry | None:
+    def match(self, path: str) -> Entry | None:
         """Return the matching rule with the highest priority."""
         root = self._root
         if root.any is None and path.partition("/")[0] not in root.next:
             return None
-        found: list[Entry] = []
+        matches: list[Entry] = []
         nodes = [root]
         for part in path.split("/"):
-            found += [entry for node in nodes if node.tails for entry in node.ending(part)]
+            matches += [entry for node in nodes if node.tails for entry in node.match_tails(part)]
             nodes = _follow_segment(nodes, part)
             if not nodes:
                 break
-        found += [node.here for node in nodes if node.here is not None]
-        return max(found, key=_get_priority, default=None)
+        matches += [node.here for node in nodes if node.here is not None]
+        return max(matches, key=_get_priority, default=None)
 
-    def reaches_below(self, prefix: str) -> bool:
+    def grants_below(self, prefix: str) -> bool:
         """Return whether any rule permits something below a mount path, given with its trailing slash."""
         nodes = [self._root]
         for part in prefix.rstrip("/").split("/"):
-            if any(entry[1].grants for node in nodes if node.tails for entry in node.ending(part)):
+            if any(entry[1].grants for node in nodes if node.tails for entry in node.match_tails(part)):
                 return True
             nodes = _follow_segment(nodes, part)
         return any(node.grants for node in nodes)

@@ -5,9 +5,9 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any, Final, Protocol, TypeVar
 
-from strongroom_node.policy.acl import ACL, Bundle
+from strongroom_node.policy.acl import ACL, PolicySet
 from strongroom_node.policy.builtin import BUILTIN_TEXTS, DEFAULT_TEXT, IMMUTABLE, INTERNAL
-from strongroom_node.policy.parse import PolicyInvalid, decode_text, errors_occurred, parse_policy
+from strongroom_node.policy.parse import PolicyInvalid, decode_text, format_multierror, parse_policy
 from strongroom_node.policy.password import (
     DEFAULT_POLICY,
     PasswordGenerator,
@@ -25,7 +25,7 @@ from strongroom_storage.view import StorageView
 
 T = TypeVar("T")
 
-BUNDLES_MAX: Final = 4096
+POLICY_SETS_MAX: Final = 4096
 """Maximum number of distinct lists of policy names whose compiled rules are cached."""
 COMPILED_MAX: Final = 16_384
 """Maximum number of cached per-caller ACLs. Each takes about 2 KiB with the default policy."""
@@ -35,25 +35,25 @@ PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
 """About a thousand times the size of a typical password policy, which may be parsed again for each password."""
 
 
-class PolicyUnread(Exception):
-    """Large policies must first be compiled with `PolicyStore.read_ahead`."""
+class PolicyNotCompiled(Exception):
+    """Large policies must first be compiled with `PolicyStore.precompile`."""
 
 
 class StoredPolicy:
     """A stored policy text. Its rules are parsed on first use and then cached."""
 
-    __slots__ = ("known", "name", "text")
+    __slots__ = ("name", "policy", "text")
 
     def __init__(self, name: str, text: str) -> None:
         self.name = name
         self.text = text
-        self.known: Policy | None = None
+        self.policy: Policy | None = None
 
-    def parsed(self) -> Policy:
+    def parse(self) -> Policy:
         """Return the parsed policy. Raises PolicyInvalid if another version with a different syntax wrote it."""
-        if self.known is None:
-            self.known = parse_policy(self.name, self.text)
-        return self.known
+        if self.policy is None:
+            self.policy = parse_policy(self.name, self.text)
+        return self.policy
 
 
 _BUILTIN: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_TEXTS.items()}
@@ -81,9 +81,9 @@ class PolicyStore:
         self._view = barrier.view("sys/policy/acl/")
         self._passwords = barrier.view("sys/policy/password/")
         self._generator = PasswordGenerator(random_bytes)
-        self._bundles: dict[tuple[str, ...], Bundle] = {}
-        self._compiled: dict[tuple[tuple[str, ...], str], tuple[Bundle, IdentityContext | None, ACL]] = {}
-        self._reading = asyncio.Lock()
+        self._policy_sets: dict[tuple[str, ...], PolicySet] = {}
+        self._compiled: dict[tuple[tuple[str, ...], str], tuple[PolicySet, IdentityContext | None, ACL]] = {}
+        self._compile_lock = asyncio.Lock()
 
     # --- ACL policies ---------------------------------------------------------------------------------
 
@@ -92,7 +92,7 @@ class PolicyStore:
         if self._view.get("default") is None:
             await self._put_policy("default", DEFAULT_TEXT)
 
-    def names(self) -> list[str]:
+    def list_names(self) -> list[str]:
         """Return the sorted policy names followed by `root`, omitting internal policies."""
         return [*sorted({*self._view.walk(), "default"} - INTERNAL), "root"]
 
@@ -142,58 +142,60 @@ class PolicyStore:
 
     # --- compiled -------------------------------------------------------------------------------------
 
-    def compiled(self, names: tuple[str, ...], identity: IdentityContext | None = None, *, at_once: bool = True) -> ACL:
+    def get_acl(self, names: tuple[str, ...], identity: IdentityContext | None = None, *, inline: bool = True) -> ACL:
         """Return the ACL for a caller's policies and identity. Unknown policy names grant nothing.
 
-        The ACL is cached until the policies change or, with templates, the identity changes. If `at_once` is false,
-        raises PolicyUnread instead of compiling large policies inline.
+        The ACL is cached until the policies change or, with templates, the identity changes. If `inline` is false,
+        raises PolicyNotCompiled instead of compiling large policies inline.
         """
-        bundle = self._load_bundle(names, at_once=at_once)
-        if not bundle.templated:
+        policy_set = self._load_policy_set(names, inline=inline)
+        if not policy_set.templated:
             identity = None
         key = (names, "" if identity is None else identity.id)
-        kept = self._compiled.get(key)
-        if kept is not None and kept[0] is bundle and (kept[1] is identity or kept[1] == identity):
-            acl = kept[2]
+        cached = self._compiled.get(key)
+        if cached is not None and cached[0] is policy_set and (cached[1] is identity or cached[1] == identity):
+            acl = cached[2]
             if not acl.expires or self._now() < acl.expires:
                 return acl
-        if not at_once:
-            _require_short(bundle.policies)
-        acl = bundle.compiled(identity, self._now())
-        _put_in_cache(self._compiled, key, (bundle, identity, acl), COMPILED_MAX)
+        if not inline:
+            _require_small(policy_set.policies)
+        acl = policy_set.compile_acl(identity, self._now())
+        _put_in_cache(self._compiled, key, (policy_set, identity, acl), COMPILED_MAX)
         return acl
 
-    async def read_ahead(self, names: tuple[str, ...], identity: IdentityContext | None = None) -> None:
-        """Compile on a thread after `compiled` raised PolicyUnread. Concurrent callers share the cached result."""
-        async with self._reading:
+    async def precompile(self, names: tuple[str, ...], identity: IdentityContext | None = None) -> None:
+        """Compile on a thread after `get_acl` raised PolicyNotCompiled. Concurrent callers share the cached result."""
+        async with self._compile_lock:
             try:
-                self.compiled(names, identity, at_once=False)
-            except PolicyUnread:
-                generation, found, known = (
+                self.get_acl(names, identity, inline=False)
+            except PolicyNotCompiled:
+                generation, records, cached = (
                     self._barrier.generation("policy"),
                     self._load_policies(names),
-                    self._bundles.get(names),
+                    self._policy_sets.get(names),
                 )
-                bundle, acl = await asyncio.to_thread(_compile_bundle, found, generation, known, identity, self._now())
-                _put_in_cache(self._bundles, names, bundle, BUNDLES_MAX)
-                identity = identity if bundle.templated else None
+                policy_set, acl = await asyncio.to_thread(
+                    _compile_policy_set, records, generation, cached, identity, self._now()
+                )
+                _put_in_cache(self._policy_sets, names, policy_set, POLICY_SETS_MAX)
+                identity = identity if policy_set.templated else None
                 key = (names, "" if identity is None else identity.id)
-                _put_in_cache(self._compiled, key, (bundle, identity, acl), COMPILED_MAX)
+                _put_in_cache(self._compiled, key, (policy_set, identity, acl), COMPILED_MAX)
 
-    def _load_bundle(self, names: tuple[str, ...], *, at_once: bool) -> Bundle:
+    def _load_policy_set(self, names: tuple[str, ...], *, inline: bool) -> PolicySet:
         generation = self._barrier.generation("policy")
-        bundle = self._bundles.get(names)
-        if bundle is not None and bundle.generation == generation:
-            return bundle
-        found = self._load_policies(names)
-        if bundle is not None and _is_bundle_current(bundle, found):
-            bundle.generation = generation
-            return bundle
-        if not at_once:
-            _require_short(found)
-        bundle = Bundle(tuple(stored.parsed() for stored in found), generation)
-        _put_in_cache(self._bundles, names, bundle, BUNDLES_MAX)
-        return bundle
+        policy_set = self._policy_sets.get(names)
+        if policy_set is not None and policy_set.generation == generation:
+            return policy_set
+        records = self._load_policies(names)
+        if policy_set is not None and _is_policy_set_current(policy_set, records):
+            policy_set.generation = generation
+            return policy_set
+        if not inline:
+            _require_small(records)
+        policy_set = PolicySet(tuple(stored.parse() for stored in records), generation)
+        _put_in_cache(self._policy_sets, names, policy_set, POLICY_SETS_MAX)
+        return policy_set
 
     def _load_policies(self, names: tuple[str, ...]) -> list[StoredPolicy]:
         return [stored for name in dict.fromkeys(names) if (stored := self._load_policy(name)) is not None]
@@ -207,34 +209,34 @@ class PolicyStore:
 
     # --- password policies ----------------------------------------------------------------------------
 
-    def password_names(self) -> list[str]:
+    def list_password_policies(self) -> list[str]:
         """Return the sorted names of the password policies."""
         return self._passwords.walk()
 
-    def password_read(self, name: str) -> str | None:
+    def read_password_policy(self, name: str) -> str | None:
         """Return the text of a password policy, or None if it does not exist."""
-        found = self._passwords.get_checked(name, _decode_password)
-        return None if found is None else found[0]
+        records = self._passwords.get_checked(name, _decode_password)
+        return None if records is None else records[0]
 
-    async def password_write(self, name: str, text: str) -> None:
+    async def write_password_policy(self, name: str, text: str) -> None:
         """Create or replace a password policy. Raises BadRequest."""
         if not name:
-            raise BadRequest(errors_occurred(["missing policy name"]))
+            raise BadRequest(format_multierror(["missing policy name"]))
         if not text:
-            raise BadRequest(errors_occurred(["missing policy"]))
+            raise BadRequest(format_multierror(["missing policy"]))
         if len(text) > PASSWORD_TEXT_CHARACTERS_MAX:
             reason = f"a password policy has at most {PASSWORD_TEXT_CHARACTERS_MAX} characters"
-            raise BadRequest(errors_occurred([reason]))
+            raise BadRequest(format_multierror([reason]))
         text = decode_text(text)
         try:
             parse_password_policy(text)
         except PasswordPolicyInvalid as error:
-            raise BadRequest(errors_occurred([str(error)])) from None
+            raise BadRequest(format_multierror([str(error)])) from None
         with self._passwords.transaction() as tx:
             tx.put(name, pack({"text": text}))
         await tx.commit()
 
-    async def password_delete(self, name: str) -> None:
+    async def delete_password_policy(self, name: str) -> None:
         """Delete a password policy if it exists."""
         with self._passwords.transaction() as tx:
             tx.delete(name)
@@ -244,10 +246,10 @@ class PolicyStore:
         """Generate a password from the named policy, or from the default policy if `name` is empty. Raises NotFound."""
         if not name:
             return self._generator.generate(DEFAULT_POLICY)
-        found = self._passwords.get_checked(name, _decode_password)
-        if found is None:
-            raise NotFound(errors_occurred(["policy does not exist"]))
-        return self._generator.generate(found[1])
+        records = self._passwords.get_checked(name, _decode_password)
+        if records is None:
+            raise NotFound(format_multierror(["policy does not exist"]))
+        return self._generator.generate(records[1])
 
 
 def _decode_policy(record: bytes) -> StoredPolicy:
@@ -261,18 +263,18 @@ async def _offload_if_large(size: int, work: Callable[..., T], *args: Any) -> T:
     return work(*args) if size <= INLINE_CHARACTERS_MAX else await asyncio.to_thread(work, *args)
 
 
-def _require_short(policies: Iterable[Policy | StoredPolicy]) -> None:
+def _require_small(policies: Iterable[Policy | StoredPolicy]) -> None:
     if sum(len(policy.text) for policy in policies) > INLINE_CHARACTERS_MAX:
-        raise PolicyUnread
+        raise PolicyNotCompiled
 
 
-def _compile_bundle(
-    found: list[StoredPolicy], generation: int, known: Bundle | None, identity: IdentityContext | None, now: float
-) -> tuple[Bundle, ACL]:
-    """Compile stored policies, reusing the bundle `known` if they are unchanged."""
-    if known is None or not _is_bundle_current(known, found):
-        known = Bundle(tuple(stored.parsed() for stored in found), generation)
-    return known, known.compiled(identity if known.templated else None, now)
+def _compile_policy_set(
+    records: list[StoredPolicy], generation: int, cached: PolicySet | None, identity: IdentityContext | None, now: float
+) -> tuple[PolicySet, ACL]:
+    """Compile stored policies, reusing the `cached` policy set if they are unchanged."""
+    if cached is None or not _is_policy_set_current(cached, records):
+        cached = PolicySet(tuple(stored.parse() for stored in records), generation)
+    return cached, cached.compile_acl(identity if cached.templated else None, now)
 
 
 def _decode_password(record: bytes) -> tuple[str, PasswordPolicy]:
@@ -280,10 +282,12 @@ def _decode_password(record: bytes) -> tuple[str, PasswordPolicy]:
     return text, parse_password_policy(text)
 
 
-def _is_bundle_current(bundle: Bundle, found: list[StoredPolicy]) -> bool:
+def _is_policy_set_current(policy_set: PolicySet, records: list[StoredPolicy]) -> bool:
     """Compare policies by identity: the view returns the same object while a record is unchanged."""
-    mine = bundle.policies
-    return len(mine) == len(found) and all(one is other.known for one, other in zip(mine, found, strict=True))
+    policies = policy_set.policies
+    return len(policies) == len(records) and all(
+        one is other.policy for one, other in zip(policies, records, strict=True)
+    )
 
 
 def _put_in_cache(table: dict[Any, Any], key: Any, value: Any, size_max: int) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from strongroom_node.policy.permission import Permission
-from strongroom_node.policy.rules import Placed
+from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.policy.segments import Entry, SegmentRules
 from strongroom_node.sdk.spelling import Spelling
 
@@ -13,10 +13,11 @@ from strongroom_node.sdk.spelling import Spelling
 class RuleTable:
     """The rules of any number of policies, merged by pattern.
 
-    `known` is a table that is consulted alongside this one. Its rules for the same patterns are also merged in here.
+    `base` is a table that is consulted alongside this one. Its rules for the same patterns are also merged in here.
     """
 
     __slots__ = (
+        "_by_spelling",
         "_chain",
         "_entries",
         "_exact_paths",
@@ -24,19 +25,18 @@ class RuleTable:
         "_prefixes",
         "_rules",
         "_segments",
-        "_spelled",
         "exact",
         "expires",
     )
 
-    def __init__(self, rules: Iterable[Placed], now: float = 0.0, known: "RuleTable | None" = None) -> None:
+    def __init__(self, rules: Iterable[ResolvedRule], now: float = 0.0, base: "RuleTable | None" = None) -> None:
         """Compile the rules that have not expired at `now` (Unix seconds)."""
         self.expires: float = 0.0
         """Unix time at which the first rule expires and the table must be rebuilt; 0 for never."""
         self._patterns: dict[str, Permission] = {}
-        self._rules: list[Placed] = []
-        self._spelled: dict[Spelling, RuleTable] = {}
-        before = {} if known is None else known._patterns  # noqa: SLF001  -- same class
+        self._rules: list[ResolvedRule] = []
+        self._by_spelling: dict[Spelling, RuleTable] = {}
+        before = {} if base is None else base._patterns  # noqa: SLF001  -- same class
         for policy, path, rule in rules:
             if rule.expires:
                 if now >= rule.expires:
@@ -64,21 +64,21 @@ class RuleTable:
         self._chain = _find_parent_prefixes(self._prefixes)
         self._segments = SegmentRules(segments) if segments else None
 
-    def spelled(self, spelling: Spelling, known: "RuleTable | None" = None) -> "RuleTable":
+    def with_spelling(self, spelling: Spelling, base: "RuleTable | None" = None) -> "RuleTable":
         """Return the rules that `spelling` concerns, with canonical names. Patterns that become equal are merged."""
-        found = self._spelled.get(spelling)
-        if found is None:
-            concerned = (placed for placed in self._rules if spelling.concerns(placed[1]))
+        table = self._by_spelling.get(spelling)
+        if table is None:
+            concerned = (resolved for resolved in self._rules if spelling.concerns(resolved[1]))
             rules = ((policy, spelling.one(path), rule) for policy, path, rule in concerned)
-            found = self._spelled[spelling] = RuleTable(rules, known=known)
-        return found
+            table = self._by_spelling[spelling] = RuleTable(rules, base=base)
+        return table
 
     @property
     def has_wildcards(self) -> bool:
         """Return whether any rule has a wildcard."""
         return len(self.exact) < len(self._patterns)
 
-    def wild(self, path: str) -> Entry | None:
+    def match_wildcard(self, path: str) -> Entry | None:
         """Return the matching wildcard rule with the highest priority.
 
         The longest matching prefix is the last entry that sorts before the path, or a prefix of that entry.
@@ -86,7 +86,7 @@ class RuleTable:
         index = bisect_right(self._prefixes, path) - 1
         while index >= 0 and not path.startswith(self._prefixes[index]):
             index = self._chain[index]
-        segment = None if self._segments is None else self._segments.best(path)
+        segment = None if self._segments is None else self._segments.match(path)
         if index < 0:
             return segment
         entry = self._entries[index]
@@ -100,14 +100,14 @@ class RuleTable:
         below = len(_select_by_prefix(self._prefixes, prefix))
         if any(permission.grants for _, permission in self._entries[start : start + below]):
             return True
-        return self._segments is not None and self._segments.reaches_below(prefix)
+        return self._segments is not None and self._segments.grants_below(prefix)
 
-    def shown(self) -> tuple[dict[str, Any], dict[str, Any]]:
+    def describe(self) -> tuple[dict[str, Any], dict[str, Any]]:
         """Format the exact and prefix rules for sys/internal/ui/resultant-acl."""
         globs = zip(self._prefixes, self._entries, strict=True)
         return (
-            {path: self.exact[path].shown() for path in self._exact_paths},
-            {path: permission.shown() for path, (_, permission) in globs},
+            {path: self.exact[path].describe() for path in self._exact_paths},
+            {path: permission.describe() for path, (_, permission) in globs},
         )
 
 

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from strongroom_node.policy import capability
-from strongroom_node.policy.denials import HOLE, OpenDenial
-from strongroom_node.policy.rules import Placed
+from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
+from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.sdk.names import PATH_MARKS
 
 
@@ -52,52 +52,52 @@ def check_template(path: str) -> bool:
     return bool(rest)
 
 
-def fill_text(text: str, identity: IdentityContext | None, refused: str = "") -> str | None:
-    """Fill in the templates of a string. Return None if a value is missing or contains a `refused` character.
+def render_template(text: str, identity: IdentityContext | None, forbidden: str = "") -> str | None:
+    """Render the templates of a string. Return None if a value is missing or contains a `forbidden` character.
 
     Callers can choose their names and some of their metadata. Every such value that becomes part of a rule must pass
-    through here, with the rule's special characters in `refused`. Otherwise a value could widen the rule.
+    through here, with the rule's special characters in `forbidden`. Otherwise a value could widen the rule.
     """
     first, *rest = text.split("{{")
-    made = [first]
+    parts = [first]
     for piece in rest:
         selector, _, literal = piece.partition("}}")
         value = "" if identity is None else _resolve_selector(selector.strip(), identity)
-        if not value or any(mark in value for mark in refused):
+        if not value or any(mark in value for mark in forbidden):
             return None
-        made += (value, literal)
-    return "".join(made)
+        parts += (value, literal)
+    return "".join(parts)
 
 
-def fill_rules(
-    rules: Iterable[Placed], identity: IdentityContext | None
-) -> tuple[list[Placed], tuple[OpenDenial, ...]]:
-    """Fill in templated rules for a caller.
+def render_rules(
+    rules: Iterable[ResolvedRule], identity: IdentityContext | None
+) -> tuple[list[ResolvedRule], tuple[WildcardDenial, ...]]:
+    """Render templated rules for a caller.
 
     As in Vault, a rule with a missing value is dropped. If a value contains a special path character, a granting rule
     is dropped, and a deny rule matches any segment in that position.
     """
-    filled: list[Placed] = []
-    denials: list[OpenDenial] = []
+    rendered: list[ResolvedRule] = []
+    denials: list[WildcardDenial] = []
     for policy, text, rule in rules:
-        if (path := fill_text(text, identity, PATH_MARKS)) is not None:
-            filled.append((policy, path, rule))
-        elif rule.capabilities & capability.DENY and (pattern := _fill_with_holes(text, identity)) is not None:
-            denials.append(OpenDenial(pattern, rule.expires))
-    return filled, tuple(denials)
+        if (path := render_template(text, identity, PATH_MARKS)) is not None:
+            rendered.append((policy, path, rule))
+        elif rule.capabilities & capability.DENY and (pattern := _render_with_placeholders(text, identity)) is not None:
+            denials.append(WildcardDenial(pattern, rule.expires))
+    return rendered, tuple(denials)
 
 
-def _fill_with_holes(path: str, identity: IdentityContext | None) -> str | None:
-    """Fill in a path, with `HOLE` for each value that has a special path character. Return None if one is missing."""
+def _render_with_placeholders(path: str, identity: IdentityContext | None) -> str | None:
+    """Render a path, with `PLACEHOLDER` for each value with a special path character. Return None if one is missing."""
     first, *rest = path.split("{{")
-    made = [first]
+    parts = [first]
     for piece in rest:
         selector, _, literal = piece.partition("}}")
         value = "" if identity is None else _resolve_selector(selector.strip(), identity)
         if not value:
             return None
-        made += (HOLE if any(mark in value for mark in PATH_MARKS) else value, literal)
-    return "".join(made)
+        parts += (PLACEHOLDER if any(mark in value for mark in PATH_MARKS) else value, literal)
+    return "".join(parts)
 
 
 def _resolve_selector(selector: str, identity: IdentityContext) -> str:
@@ -118,9 +118,9 @@ def _resolve_entity_selector(selector: str, identity: IdentityContext) -> str:
     if kind == "metadata":
         return identity.metadata.get(rest, "")
     if kind == "aliases":
-        accessor, _, what = rest.partition(".")
+        accessor, _, attribute = rest.partition(".")
         alias = next((alias for alias in identity.aliases if alias.mount_accessor == accessor), None)
-        return "" if alias is None else _resolve_alias_selector(what, alias)
+        return "" if alias is None else _resolve_alias_selector(attribute, alias)
     return ""
 
 
@@ -137,14 +137,14 @@ def _resolve_alias_selector(selector: str, alias: AliasContext) -> str:
 
 def _resolve_group_selector(selector: str, groups: tuple[GroupContext, ...]) -> str:
     kind, _, rest = selector.partition(".")
-    wanted, _, what = rest.partition(".")
+    key, _, attribute = rest.partition(".")
     if kind not in ("ids", "names"):
         return ""
-    group = next((group for group in groups if (group.id if kind == "ids" else group.name) == wanted), None)
+    group = next((group for group in groups if (group.id if kind == "ids" else group.name) == key), None)
     if group is None:
         return ""
-    if what == "id":
+    if attribute == "id":
         return group.id
-    if what == "name":
+    if attribute == "name":
         return group.name
-    return group.metadata.get(what.removeprefix("metadata."), "") if what.startswith("metadata.") else ""
+    return group.metadata.get(attribute.removeprefix("metadata."), "") if attribute.startswith("metadata.") else ""

@@ -75,7 +75,7 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
 
 def _look_up_capabilities(parts: Parts, acl: ACL, path: str) -> list[str]:
     spelling = parts.router.spelling(path)
-    return acl.capabilities(path) if spelling is None else acl.spelled(spelling).capabilities(spelling.one(path))
+    return acl.capabilities(path) if spelling is None else acl.with_spelling(spelling).capabilities(spelling.one(path))
 
 
 _PATHS_LENGTH_MAX = PATHS_MAX * 4100  # a request path has at most 4,096 bytes

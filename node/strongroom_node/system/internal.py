@@ -72,7 +72,7 @@ async def resultant_acl(engine: "SystemEngine", request: Request) -> Response:
     """Return the effective ACL of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
-    return Response(data=engine.parts.rights.of(request.auth, request.identity_policies).resultant())
+    return Response(data=engine.parts.rights.of(request.auth, request.identity_policies).describe_resultant())
 
 
 async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:

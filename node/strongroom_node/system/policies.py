@@ -14,19 +14,19 @@ if TYPE_CHECKING:
 
 async def names(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the ACL policies, with `root` last."""
-    return listing(engine.parts.policies.names())
+    return listing(engine.parts.policies.list_names())
 
 
 async def names_below(engine: "SystemEngine", request: Request) -> Response | None:
     """List the ACL policies below a prefix. Policy names may contain slashes."""
     folder = request.get("name").strip("/") + "/"
-    found = engine.parts.policies.names()
+    found = engine.parts.policies.list_names()
     return listing([name[len(folder) :] for name in found if name.startswith(folder)])
 
 
 async def old_names(engine: "SystemEngine", _request: Request) -> Response:
     """List the ACL policies under both keys that legacy clients read."""
-    found = engine.parts.policies.names()
+    found = engine.parts.policies.list_names()
     return Response(data={"keys": found, "policies": found}, flat=True)
 
 
@@ -63,12 +63,12 @@ async def delete(engine: "SystemEngine", request: Request) -> None:
 
 async def password_names(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the password policies."""
-    return listing(engine.parts.policies.password_names())
+    return listing(engine.parts.policies.list_password_policies())
 
 
 async def password_read(engine: "SystemEngine", request: Request) -> Response:
     """Return a password policy."""
-    text: Any = engine.parts.policies.password_read(request.get("name"))
+    text: Any = engine.parts.policies.read_password_policy(request.get("name"))
     if text is None:
         raise NotFound("1 error occurred:\n\t* policy does not exist\n\n")
     return Response(data={"policy": text})
@@ -76,12 +76,12 @@ async def password_read(engine: "SystemEngine", request: Request) -> Response:
 
 async def password_write(engine: "SystemEngine", request: Request) -> None:
     """Validate a password policy, then create or replace it."""
-    await engine.parts.policies.password_write(request.get("name"), request.get("policy", ""))
+    await engine.parts.policies.write_password_policy(request.get("name"), request.get("policy", ""))
 
 
 async def password_delete(engine: "SystemEngine", request: Request) -> None:
     """Delete a password policy."""
-    await engine.parts.policies.password_delete(request.get("name"))
+    await engine.parts.policies.delete_password_policy(request.get("name"))
 
 
 async def password_generate(engine: "SystemEngine", request: Request) -> Response:

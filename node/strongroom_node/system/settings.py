@@ -105,7 +105,7 @@ def _fill_pattern(path: Path, name: str) -> str:
 def _is_read_allowed(router: Router, acl: ACL, path: Path, whole: str) -> bool:
     spelling = router.spelling(whole)
     if spelling is not None:
-        acl, whole = acl.spelled(spelling), spelling.one(whole)
+        acl, whole = acl.with_spelling(spelling), spelling.one(whole)
     decision = acl.check(Operation.READ, whole, {})
     return decision.allowed and (decision.sudo or not path.sudo)
 

@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.core.parts import Parts
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
-from strongroom_node.policy.store import PolicyUnread
+from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.cidr import address_in
 from strongroom_node.sdk.envelope import envelope
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, PolicyDenied
@@ -88,7 +88,7 @@ def _poll_paths(parts: Parts, caller: _Caller, known: Known) -> Answer | None:
     policies = parts.identity.policies_for(entry.entity_id) if entry.entity_id else ()
     try:
         acl = parts.rights.of(entry, policies, at_once=False)
-    except PolicyUnread:
+    except PolicyNotCompiled:
         return nothing(POLICIES_CHANGED)
     return answer_of(known, {path: _look_up_index(parts, acl, path) for path in known})
 
@@ -101,7 +101,7 @@ def _look_up_index(parts: Parts, acl: ACL, path: str) -> int | str:
         return _DENIED
     found = None if route is None else route.match(path[len(route.mount.path) :], Operation.READ)
     fields = {} if found is None else found[0].fields
-    rules, one = (acl, path) if spelling is None else (acl.spelled(spelling), spelling.one(path))
+    rules, one = (acl, path) if spelling is None else (acl.with_spelling(spelling), spelling.one(path))
     decision = rules.check(Operation.READ, one, fields=fields)
     if not decision.allowed or (found is not None and found[0].sudo and not decision.sudo):
         return _DENIED

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from support.acl_oracle import oracle_capabilities
 
 from strongroom_node.policy import capability
-from strongroom_node.policy.acl import Bundle, compile_policies
+from strongroom_node.policy.acl import PolicySet, compile_policies
 from strongroom_node.policy.builtin import BUILTIN_TEXTS
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.rules import PathRule, Policy
@@ -132,7 +132,7 @@ def test_root_and_help():
     root = compile_policies([Policy("root", ())])
     assert root.check(Operation.DELETE, "anything").sudo
     assert root.capabilities("x") == ["root"]
-    assert root.resultant() == {"root": True}
+    assert root.describe_resultant() == {"root": True}
     assert root.has_mount_access("kv/")
     nothing = compile_policies([])
     assert nothing.check(Operation.HELP, "sys/mounts").allowed
@@ -247,7 +247,7 @@ def test_expired_rules_are_gone_and_the_next_end_is_told():
 
 def test_resultant_acl():
     acl = acl_of(rule("mira/x", "read", "list") + rule("mira/g/*", "create") + rule("no", "deny") + rule("+/a", "read"))
-    assert acl.resultant() == {
+    assert acl.describe_resultant() == {
         "root": False,
         "exact_paths": {"mira/x": {"capabilities": ["list", "read"]}, "no": {"capabilities": ["deny"]}},
         "glob_paths": {"mira/g/": {"capabilities": ["create"]}},
@@ -313,15 +313,15 @@ def test_looking_for_visible_mounts_costs_as_much_as_mounts_and_rules_together()
 def test_another_caller_of_the_same_policies_costs_only_what_templates_make():
     own = rule("own/{{identity.entity.name}}/*", "read")
     ann, bob = IdentityContext("1", "ann"), IdentityContext("2", "bob")
-    bundles = [
-        Bundle((parse_policy("p", own + "".join(rule(f"kv/{n}/*", "read") for n in range(number))),))
+    policy_sets = [
+        PolicySet((parse_policy("p", own + "".join(rule(f"kv/{n}/*", "read") for n in range(number))),))
         for number in (3, 300)
     ]
-    assert all(bundle.compiled(ann, 0.0).capabilities("own/ann/x") == ["read"] for bundle in bundles)
-    few, many = (steps(lambda: bundle.compiled(bob, 0.0)) for bundle in bundles)
+    assert all(policy_set.compile_acl(ann, 0.0).capabilities("own/ann/x") == ["read"] for policy_set in policy_sets)
+    few, many = (steps(lambda: policy_set.compile_acl(bob, 0.0)) for policy_set in policy_sets)
     assert few == many
-    assert bundles[1].compiled(bob, 0.0).capabilities("own/ann/x") == ["deny"]
-    assert bundles[1].compiled(bob, 0.0).capabilities("kv/299/x") == ["read"]
+    assert policy_sets[1].compile_acl(bob, 0.0).capabilities("own/ann/x") == ["deny"]
+    assert policy_sets[1].compile_acl(bob, 0.0).capabilities("kv/299/x") == ["read"]
 
 
 def test_what_a_template_makes_is_merged_with_the_same_rule_written_out():

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from strongroom_node.policy.denials import HOLE, OpenDenial
+from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
 
 
 @pytest.mark.parametrize(
@@ -29,17 +29,17 @@ from strongroom_node.policy.denials import HOLE, OpenDenial
     ],
 )
 def test_a_missing_value_may_be_any_part_of_a_segment(pattern, path, falls):
-    assert (OpenDenial(pattern.replace("?", HOLE)).priority(path) is not None) == falls
+    assert (WildcardDenial(pattern.replace("?", PLACEHOLDER)).match_priority(path) is not None) == falls
 
 
 def test_a_path_four_times_as_long_costs_about_four_times_as_much():
-    denial = OpenDenial(f"secret/{HOLE}-{HOLE}-{HOLE}/z")
+    denial = WildcardDenial(f"secret/{PLACEHOLDER}-{PLACEHOLDER}-{PLACEHOLDER}/z")
 
     def seconds(length):
         path, costs = f"secret/{'-' * length}/q", []
         for _ in range(3):
             began = time.thread_time()
-            assert denial.priority(path) is None
+            assert denial.match_priority(path) is None
             costs.append(time.thread_time() - began)
         return min(costs)
 

@@ -6,7 +6,7 @@ from support.pauses import pauses
 
 from strongroom_cluster.store import open_store
 from strongroom_node.policy.parse import PolicyInvalid
-from strongroom_node.policy.store import COMPILED_MAX, PolicyStore, PolicyUnread
+from strongroom_node.policy.store import COMPILED_MAX, PolicyNotCompiled, PolicyStore
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_storage.codec import pack
@@ -47,12 +47,12 @@ async def test_write_read_list_delete(policies):
     await policies.write("SpUpper", READ_A)
     assert policies.read("SPUPPER").text == READ_A
     assert policies.read("spupper").name == "spupper"
-    assert policies.names() == ["default", "spupper", "root"]
+    assert policies.list_names() == ["default", "spupper", "root"]
     assert policies.exists("spupper")
     await policies.delete("SPupper")
     await policies.delete("spupper")
     assert policies.read("spupper") is None
-    assert policies.names() == ["default", "root"]
+    assert policies.list_names() == ["default", "root"]
 
 
 @pytest.mark.parametrize(
@@ -87,59 +87,59 @@ async def test_refused_deletes(policies, name, reason):
 async def test_built_in_policies(policies):
     assert policies.read("root").text == ""
     assert "cubbyhole/*" in policies.read("default").text
-    assert policies.compiled(("root",)).is_root
-    assert policies.compiled(("response-wrapping",)).capabilities("sys/wrapping/unwrap") == ["update"]
+    assert policies.get_acl(("root",)).is_root
+    assert policies.get_acl(("response-wrapping",)).capabilities("sys/wrapping/unwrap") == ["update"]
     await policies.write("default", READ_A)
     await policies.ensure_defaults()
-    assert policies.compiled(("default",)).capabilities("cubbyhole/x") == ["deny"]
+    assert policies.get_acl(("default",)).capabilities("cubbyhole/x") == ["deny"]
 
 
 async def test_changes_take_effect_at_once(policies):
-    assert policies.compiled(("p",)).capabilities("a") == ["deny"]
+    assert policies.get_acl(("p",)).capabilities("a") == ["deny"]
     await policies.write("p", READ_A)
-    first = policies.compiled(("p",))
+    first = policies.get_acl(("p",))
     assert first.capabilities("a") == ["read"]
     await policies.write("other", READ_A)
-    assert policies.compiled(("p",)) is first
+    assert policies.get_acl(("p",)) is first
     await policies.write("p", 'path "a" { capabilities = ["list"] }')
-    assert policies.compiled(("p",)).capabilities("a") == ["list"]
+    assert policies.get_acl(("p",)).capabilities("a") == ["list"]
     await policies.delete("p")
-    assert policies.compiled(("p",)).capabilities("a") == ["deny"]
+    assert policies.get_acl(("p",)).capabilities("a") == ["deny"]
 
 
 async def test_templates_follow_the_identity(policies):
     await policies.write("own", OWN)
     ann, bob = IdentityContext("e1", "ann"), IdentityContext("e2", "bob")
-    assert policies.compiled(("own",), ann).capabilities("own/ann") == ["read"]
-    assert policies.compiled(("own",), bob).capabilities("own/ann") == ["deny"]
-    assert policies.compiled(("own",), None).capabilities("own/ann") == ["deny"]
-    kept = policies.compiled(("own",), ann)
-    assert policies.compiled(("own",), IdentityContext("e1", "ann")) is kept
+    assert policies.get_acl(("own",), ann).capabilities("own/ann") == ["read"]
+    assert policies.get_acl(("own",), bob).capabilities("own/ann") == ["deny"]
+    assert policies.get_acl(("own",), None).capabilities("own/ann") == ["deny"]
+    kept = policies.get_acl(("own",), ann)
+    assert policies.get_acl(("own",), IdentityContext("e1", "ann")) is kept
     renamed = IdentityContext("e1", "anna")
-    assert policies.compiled(("own",), renamed).capabilities("own/ann") == ["deny"]
-    assert policies.compiled(("own",), renamed).capabilities("own/anna") == ["read"]
+    assert policies.get_acl(("own",), renamed).capabilities("own/ann") == ["deny"]
+    assert policies.get_acl(("own",), renamed).capabilities("own/anna") == ["read"]
 
 
 async def test_without_templates_callers_share_one_acl(policies):
     await policies.write("p", READ_A)
-    assert policies.compiled(("p",), IdentityContext("e1", "ann")) is policies.compiled(("p",))
+    assert policies.get_acl(("p",), IdentityContext("e1", "ann")) is policies.get_acl(("p",))
 
 
 async def test_rules_end_in_time(policies, clock):
     await policies.write("p", 'path "a" { capabilities = ["read"] expiration = 2000 }')
-    assert policies.compiled(("p",)).capabilities("a") == ["read"]
+    assert policies.get_acl(("p",)).capabilities("a") == ["read"]
     clock.now = 2000.0
-    assert policies.compiled(("p",)).capabilities("a") == ["deny"]
+    assert policies.get_acl(("p",)).capabilities("a") == ["deny"]
 
 
 async def test_names_that_storage_refuses_grant_nothing(policies):
-    assert policies.compiled(("..", "a/", "x" * 600, "")).capabilities("a") == ["deny"]
+    assert policies.get_acl(("..", "a/", "x" * 600, "")).capabilities("a") == ["deny"]
 
 
 async def test_the_caches_are_bounded(policies):
     await policies.write("own", OWN)
     for n in range(COMPILED_MAX + 10):
-        policies.compiled(("own",), IdentityContext(f"e{n}", "x"))
+        policies.get_acl(("own",), IdentityContext(f"e{n}", "x"))
     assert len(policies._compiled) == COMPILED_MAX
 
 
@@ -149,7 +149,7 @@ async def test_a_stored_policy_that_does_not_parse_stops_its_holders(policies, b
         tx.put("bad", pack({"name": "bad", "text": "just words"}))
     await tx.commit()
     with pytest.raises(PolicyInvalid):
-        policies.compiled(("bad", "default"))
+        policies.get_acl(("bad", "default"))
 
 
 async def test_a_long_policy_holds_up_nobody(policies, barrier):
@@ -157,22 +157,22 @@ async def test_a_long_policy_holds_up_nobody(policies, barrier):
     with pauses() as found:
         await policies.write("long", text)
         for reader in (policies, PolicyStore(barrier)):  # as on another node
-            with pytest.raises(PolicyUnread):
-                reader.compiled(("long",), at_once=False)
-            await asyncio.gather(*(reader.read_ahead(("long",)) for _ in range(5)))
-            assert reader.compiled(("long",), at_once=False).capabilities("secret/data/7/a") == ["read"]
+            with pytest.raises(PolicyNotCompiled):
+                reader.get_acl(("long",), inline=False)
+            await asyncio.gather(*(reader.precompile(("long",)) for _ in range(5)))
+            assert reader.get_acl(("long",), inline=False).capabilities("secret/data/7/a") == ["read"]
     assert found.longest < 0.1  # a rule takes 20 us and more: all at once are 0.3 s
     await policies.write("other", READ_A)
-    assert policies.compiled(("long",), at_once=False).capabilities("a") == ["deny"]
+    assert policies.get_acl(("long",), inline=False).capabilities("a") == ["deny"]
 
 
 async def test_many_templates_hold_up_nobody(policies):
     await policies.write("own", "".join(f'path "{n}/{{{{identity.entity.name}}}}" {{ }}\n' for n in range(1_000)))
     for name in ("ann", "bob"):
-        with pytest.raises(PolicyUnread):
-            policies.compiled(("own",), IdentityContext(name, name), at_once=False)
-        await policies.read_ahead(("own",), IdentityContext(name, name))
-        assert policies.compiled(("own",), IdentityContext(name, name), at_once=False)
+        with pytest.raises(PolicyNotCompiled):
+            policies.get_acl(("own",), IdentityContext(name, name), inline=False)
+        await policies.precompile(("own",), IdentityContext(name, name))
+        assert policies.get_acl(("own",), IdentityContext(name, name), inline=False)
 
 
 def test_passwords_without_a_policy(policies):
@@ -184,14 +184,14 @@ def test_passwords_without_a_policy(policies):
 
 async def test_password_policies(policies):
     text = 'length = 20 rule "charset" { charset = "abcde" min-chars = 1 }'
-    await policies.password_write("spp", text)
-    assert policies.password_read("spp") == text
-    assert policies.password_names() == ["spp"]
+    await policies.write_password_policy("spp", text)
+    assert policies.read_password_policy("spp") == text
+    assert policies.list_password_policies() == ["spp"]
     made = policies.generate_password("spp")
     assert len(made) == 20
-    await policies.password_delete("spp")
-    await policies.password_delete("spp")
-    assert policies.password_read("spp") is None
+    await policies.delete_password_policy("spp")
+    await policies.delete_password_policy("spp")
+    assert policies.read_password_policy("spp") is None
     with pytest.raises(NotFound) as caught:
         policies.generate_password("spp")
     assert caught.value.messages == ("1 error occurred:\n\t* policy does not exist\n\n",)
@@ -202,5 +202,5 @@ async def test_password_policies(policies):
         ("p", "length = 3", "invalid password policy: 1 error occurred:\n\t* no charset specified\n\n"),
     ]:
         with pytest.raises(BadRequest) as refused:
-            await policies.password_write(name, bad)
+            await policies.write_password_policy(name, bad)
         assert refused.value.messages == (f"1 error occurred:\n\t* {reason}\n\n",)

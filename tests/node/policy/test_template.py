@@ -10,7 +10,7 @@ from strongroom_node.policy.template import (
     IdentityContext,
     TemplateInvalid,
     check_template,
-    fill_text,
+    render_template,
 )
 from strongroom_node.sdk.names import PATH_MARKS
 from strongroom_node.sdk.request import Operation
@@ -51,13 +51,13 @@ ANN = IdentityContext(
 )
 def test_selectors(selector, value):
     path = "x/{{" + selector + "}}/y"
-    assert fill_text(path, ANN, PATH_MARKS) == (None if value is None else f"x/{value}/y")
-    assert fill_text(path, None, PATH_MARKS) is None
+    assert render_template(path, ANN, PATH_MARKS) == (None if value is None else f"x/{value}/y")
+    assert render_template(path, None, PATH_MARKS) is None
 
 
 @given(st.text(max_size=12))
 def test_a_name_never_widens_a_path(name):
-    filled = fill_text("kv/{{identity.entity.name}}/*", IdentityContext("e", name), PATH_MARKS)
+    filled = render_template("kv/{{identity.entity.name}}/*", IdentityContext("e", name), PATH_MARKS)
     if filled is not None:
         assert filled == f"kv/{name}/*"
         assert name

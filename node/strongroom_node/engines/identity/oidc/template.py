@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.policy.template import IdentityContext, fill_text
+from strongroom_node.policy.template import IdentityContext, render_template
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest
 
@@ -73,7 +73,7 @@ def _resolve_placeholder(selector: str, identity: IdentityContext, now: int) -> 
         alias = next((alias for alias in identity.aliases if alias.mount_accessor == found[1]), None)
         return {} if alias is None else dict(getattr(alias, found[2]))
     if _TEXT.fullmatch(selector):
-        return fill_text(f"{{{{{selector}}}}}", identity) or ""
+        return render_template(f"{{{{{selector}}}}}", identity) or ""
     if found := _TIME.fullmatch(selector):
         try:
             moved = int(parse_duration(found[2] or 0))
