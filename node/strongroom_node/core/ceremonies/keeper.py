@@ -29,7 +29,7 @@ from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import decode_share
 
-log = structlog.get_logger(__name__)
+log = structlog.get_logger("core")
 
 JOINING_SECONDS_MAX = 30.0
 """How long the last unseal request waits for a joining node's data.

@@ -18,7 +18,7 @@ from strongroom_node.core.ceremonies.refusals import refusals
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.errors import NotActive
 
-log = structlog.get_logger(__name__)
+log = structlog.get_logger("core")
 
 
 class Migration:

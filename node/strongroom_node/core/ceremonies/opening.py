@@ -32,7 +32,7 @@ _LOOK_SECONDS: Final = 10.0
 
 Pause = Callable[[float], Awaitable[None]]
 
-log = structlog.get_logger(__name__)
+log = structlog.get_logger("core")
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,7 +35,7 @@ _UNCONFIRMED: Final = (
     ' "staged seal adopted": {failures}'
 )
 
-log = structlog.get_logger(__name__)
+log = structlog.get_logger("core")
 
 
 @dataclass(slots=True)

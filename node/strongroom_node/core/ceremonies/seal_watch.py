@@ -18,7 +18,7 @@ HEALTHY_SECONDS: Final = 600.0
 UNHEALTHY_SECONDS: Final = 60.0
 """The intervals between health checks, as in Vault."""
 
-log = structlog.get_logger(__name__)
+log = structlog.get_logger("core")
 
 
 class SealWatch:

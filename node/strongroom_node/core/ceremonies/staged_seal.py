@@ -18,7 +18,7 @@ from strongroom_storage.seal.protocol import Seal
 POLL_INTERVAL_SECONDS: Final = 10.0
 """For a node that missed the active node's notification. A poll calls the KMS only if there is something new to try."""
 
-log = structlog.get_logger(__name__)
+log = structlog.get_logger("core")
 
 
 class StagedSeal:

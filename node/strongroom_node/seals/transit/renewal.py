@@ -16,7 +16,7 @@ _SECONDS_MIN: Final = 1.0
 _RENEW_AT: Final = 2 / 3
 """The fraction of the TTL after which to renew, as in Vault's clients."""
 
-log = structlog.get_logger(__name__)
+log = structlog.get_logger("seals")
 
 
 class Asks(Protocol):
