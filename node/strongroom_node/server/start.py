@@ -16,11 +16,11 @@ from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.background import Background
 from strongroom_node.http.tls import TLSInvalid
+from strongroom_node.process.notify import READY, STOPPING, notify, reloading
+from strongroom_node.process.pid_file import PidFile
 from strongroom_node.server import banner, hardening, tuning
 from strongroom_node.server.development import Certificates, make_certificates, random_root_token, with_tls
 from strongroom_node.server.node import Node
-from strongroom_node.server.notify import READY, STOPPING, notify, reloading
-from strongroom_node.server.pid_file import PidFile
 from strongroom_node.server.plan import Plan, log_settings, read_plan
 from strongroom_node.server.registrations import publishings, state_reader
 from strongroom_node.telemetry.log import Log

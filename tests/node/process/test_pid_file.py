@@ -2,7 +2,7 @@ import os
 
 import pytest
 
-from strongroom_node.server.pid_file import PidFile
+from strongroom_node.process.pid_file import PidFile
 
 
 def test_it_holds_the_number_and_goes(tmp_path):
