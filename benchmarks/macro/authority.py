@@ -28,7 +28,7 @@ from strongroom_node.engines.pki.lists import entry
 from strongroom_node.engines.pki.publishing import REVOKED, authorities, publish, put_new
 from strongroom_node.engines.pki.records import Revoked
 from strongroom_node.engines.pki.serials import new_serial, serial_key
-from strongroom_node.sdk.certificates import der_of
+from strongroom_node.sdk.certificates import encode_der
 from strongroom_storage.crypto.entropy import random_bytes
 
 FEW, MANY = 1_000, 1_000_000
@@ -61,7 +61,7 @@ async def add(pki: Mounted, count: int, ttl: str, *, revoked: bool = False) -> N
     """Store so many certificates that end after `ttl`, a thousand in each second."""
     made = await pki.body("update", "issue/r", {"common_name": "a.example.com", "ttl": ttl})
     known = x509.load_pem_x509_certificate(made["certificate"].encode())
-    der, number = der_of(known), known.serial_number.to_bytes(20)
+    der, number = encode_der(known), known.serial_number.to_bytes(20)
     at, ends, names = der.index(number), int(known.not_valid_after_utc.timestamp()), tuple(names_of(Certificate(der)))
     (authority,) = authorities(pki.engine)
     for _ in range(count // BATCH):

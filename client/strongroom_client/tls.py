@@ -69,9 +69,7 @@ def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> No
     for path, wanted in ((cert, CERTIFICATE), (key, KEY)):
         content = _read_file(path)
         if bom := detect_bom(content):
-            raise _build_load_error(
-                f"{path} begins with the byte-order mark of {bom}: save it as UTF-8 without one"
-            )
+            raise _build_load_error(f"{path} begins with the byte-order mark of {bom}: save it as UTF-8 without one")
         if b"\r" in content and b"\n" not in content and not content.startswith(_SEQUENCE):
             raise _build_load_error(f"the lines of {path} end in CR alone: convert them to LF")
         if (fault := diagnose_pem(content, path, wanted)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms

@@ -19,7 +19,7 @@ from cryptography.x509 import ocsp
 from support.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.pki import ENGINE
-from strongroom_node.sdk.certificates import der_of
+from strongroom_node.sdk.certificates import encode_der
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -94,11 +94,11 @@ async def make(folder: Path) -> None:
         leaf = x509.load_pem_x509_certificate(made["certificate"].encode())
         if number % 3 == 0:
             await pki.request("update", "revoke", {"serial_number": made["serial_number"]})
-        (folder / f"leaf-{number}.der").write_bytes(der_of(leaf))
+        (folder / f"leaf-{number}.der").write_bytes(encode_der(leaf))
         question = ocsp.OCSPRequestBuilder().add_certificate(leaf, issuer, SHA256()).build()
         answer = await pki.request("update", "ocsp", body=question.public_bytes(Encoding.DER), data={})
         (folder / f"ocsp-{number}.der").write_bytes(answer.raw.body)
-    (folder / "root.der").write_bytes(der_of(issuer))
+    (folder / "root.der").write_bytes(encode_der(issuer))
     (folder / "list.der").write_bytes((await pki.request("read", "crl")).raw.body)
     await store.close()
 

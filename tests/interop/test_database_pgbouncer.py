@@ -21,7 +21,7 @@ from node.engines.database.test_static_roles import (
 from support.pgbouncer import PgBouncer, running_pgbouncer
 from support.postgres import Postgres, running_postgres
 
-from strongroom_node.sdk.errors import SystemRefused, Unavailable
+from strongroom_node.sdk.errors import SystemRejected, Unavailable
 
 pytestmark = pytest.mark.interop
 
@@ -67,7 +67,7 @@ async def test_a_rotation_that_an_outage_interrupted_completes(node, ask, user, 
 
 async def test_a_wrong_password_is_not_an_outage(node, pooler):
     await connect(node, pooler.address, password="wrong", verify_connection=False)
-    assert isinstance(await node.refusal("read", "database/creds/readonly"), SystemRefused)
+    assert isinstance(await node.refusal("read", "database/creds/readonly"), SystemRejected)
 
 
 async def test_session_state_does_not_reach_the_poolers_other_clients(node, pooler):

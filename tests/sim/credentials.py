@@ -24,7 +24,7 @@ from strongroom_node.expiration import lease as lease_module
 from strongroom_node.expiration.index import records
 from strongroom_node.expiration.lease import Making, decode_lease
 from strongroom_node.expiration.tasks import decode_task, task_key
-from strongroom_node.sdk.errors import RequestError, SystemAway
+from strongroom_node.sdk.errors import RequestError, SystemUnreachable
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.errors import NotActive, StorageError
@@ -51,7 +51,7 @@ class System:
 
     def require(self):
         if self.is_away:
-            raise SystemAway("cannot be reached")
+            raise SystemUnreachable("cannot be reached")
         if self.refuses:
             raise RuntimeError("permission denied")
 

@@ -11,7 +11,7 @@ from strongroom_node.core.core import Core
 from strongroom_node.http.listener import Listener
 from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 PATIENCE_SECONDS = 60.0
 
@@ -64,7 +64,7 @@ class FakeCore:
         return {}
 
     def render(self, wanted, accept):
-        return Answer(200, b"metrics " + wanted.encode(), "text/plain")
+        return EncodedResponse(200, b"metrics " + wanted.encode(), "text/plain")
 
 
 @dataclass

@@ -10,10 +10,10 @@ from typing import Final
 import msgspec
 
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext, SecretType
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.fields import Duration, Int, Text
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.records import Records, updated
+from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_storage.crypto.entropy import random_base62
@@ -62,7 +62,7 @@ class ExampleEngine(Engine):
         self._is_closed = False
 
     async def ask(self, do: str, **account: str) -> None:
-        """Have the server do something. Raises BadRequest if it refuses, SystemAway if it does not answer in time."""
+        """Have the server do something. Raises BadRequest if it refuses, SystemUnreachable if it does not answer in time."""
         config = CONFIG.get(self.view)
         if config is None:
             raise BadRequest("config is missing")
@@ -71,7 +71,7 @@ class ExampleEngine(Engine):
             async with asyncio.timeout(ANSWER_SECONDS), self._turn:
                 error = (await self._answer(config, question)).error
             if error == "wrong key":
-                raise SystemRefused(error)
+                raise SystemRejected(error)
         if error:
             raise BadRequest(f"the server refused: {error}")
 
@@ -83,7 +83,7 @@ class ExampleEngine(Engine):
             answer = msgspec.json.decode(await reader.readline(), type=Answer)
             is_answered = True
         except ValueError:
-            raise SystemAway("it sent no answer") from None
+            raise SystemUnreachable("it sent no answer") from None
         finally:
             if self._is_closed or not is_answered:  # a late answer would be taken for that to the next question
                 self._disconnect()
@@ -108,7 +108,7 @@ class ExampleEngine(Engine):
 
 
 def _config(before: Config | None, request: Request) -> Config:
-    config = updated(before or Config(), request)
+    config = apply_request_fields(before or Config(), request)
     if not (config.host and 0 < config.port < 1 << 16):
         raise BadRequest("host and port are needed")
     return config
@@ -159,7 +159,7 @@ ENGINE: Final = EngineType(
         *ROLES.paths(
             "roles/{name}",
             fields=_ROLE,
-            decide=lambda before, request: updated(before or Role(), request),
+            decide=lambda before, request: apply_request_fields(before or Role(), request),
             describe=msgspec.structs.asdict,
             help="Manage roles.",
             list_help="List roles.",

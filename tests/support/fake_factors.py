@@ -11,13 +11,13 @@ import json
 from email.utils import parsedate_to_datetime
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
-from strongroom_node.sdk.web import WebAnswer, WebFailed
+from strongroom_node.sdk.web import WebFailed, WebResponse
 
 DATE_SECONDS_MAX = 300
 
 
 def answered(status, body):
-    return WebAnswer(status, {}, body if isinstance(body, bytes) else json.dumps(body).encode())
+    return WebResponse(status, {}, body if isinstance(body, bytes) else json.dumps(body).encode())
 
 
 class FakeService:

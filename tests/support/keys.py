@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from strongroom_node.engines.pki import der
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import encode_pem
 
 
 def sequence(*parts):
@@ -43,7 +43,7 @@ def pkcs1(n, e, d, p, q):
 def forged_key(public):
     """Return a private key with the given public key, as anyone can write it who has only the certificate."""
     numbers = public.public_numbers()
-    return pem("RSA PRIVATE KEY", pkcs1(numbers.n, numbers.e, 65539, 2**1024 - 1, 2**1024 - 3))
+    return encode_pem("RSA PRIVATE KEY", pkcs1(numbers.n, numbers.e, 65539, 2**1024 - 1, 2**1024 - 3))
 
 
 def composite_key():
@@ -55,7 +55,7 @@ def composite_key():
 def pss_private(key):
     """Encode a key as `openssl genpkey -algorithm RSA-PSS` does."""
     traditional = key.private_bytes(Encoding.DER, PrivateFormat.TraditionalOpenSSL, NoEncryption())
-    return pem("PRIVATE KEY", pkcs8(_PSS, traditional))
+    return encode_pem("PRIVATE KEY", pkcs8(_PSS, traditional))
 
 
 def pss_public(key):

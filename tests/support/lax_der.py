@@ -5,7 +5,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 
 from strongroom_node.engines.pki.der import element
 from strongroom_node.engines.pki.keypair import public_der
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import encode_pem
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 _ECDSA_SHA256 = "06082a8648ce3d040302"
@@ -87,7 +87,7 @@ def build_lax_csr(
     if extensions:
         attributes = sequence(_h("06092a864886f70d01090e"), element(0x31, sequence(extensions))) + attributes
     body = sequence(element(0x02, bytes([version])), subject, public_der(key.public_key()), element(0xA0, attributes))
-    return pem("CERTIFICATE REQUEST", _sign(body, key, algorithm, arguments))
+    return encode_pem("CERTIFICATE REQUEST", _sign(body, key, algorithm, arguments))
 
 
 def build_ca(*, subject=_NAME, extensions=b"", serial=b"\1", not_before=b"200101000000Z"):
@@ -105,4 +105,4 @@ def build_ca(*, subject=_NAME, extensions=b"", serial=b"\1", not_before=b"200101
         public_der(KEY.public_key()),
         element(0xA3, sequence(extensions)),
     )
-    return pem("CERTIFICATE", _sign(body, KEY, _ECDSA_SHA256, ()))
+    return encode_pem("CERTIFICATE", _sign(body, KEY, _ECDSA_SHA256, ()))

@@ -15,7 +15,7 @@ from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.intents import Write
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.mount import Mount, MountConfig
-from strongroom_node.sdk.naming import names_of
+from strongroom_node.sdk.naming import index_named_paths
 from strongroom_node.sdk.path import PathTable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, Secret
@@ -168,7 +168,7 @@ class Mounted:
             kind.prepare(mount)
         self.engine: Any = kind.make(MountContext(self.view, mount, self.system))
         self.table = PathTable(kind.paths_for(mount) if kind.paths_for else kind.paths)
-        self.names = names_of(self.table.paths)
+        self.names = index_named_paths(self.table.paths)
 
     async def request(
         self,

@@ -13,7 +13,7 @@ from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import PolicyDenied
-from strongroom_node.sdk.naming import Named
+from strongroom_node.sdk.naming import NamedPath
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
@@ -27,7 +27,7 @@ CAPABILITIES = (["deny"], ["deny"], ["read", "list"], ["update"], list(NEEDS.val
 class Thing:
     """A path of a mount with a name in it: `before` and `after` are what stands around the name."""
 
-    named: Named
+    named: NamedPath
     before: str
     after: str
     is_rest: bool

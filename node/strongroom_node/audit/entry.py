@@ -12,7 +12,7 @@ import msgspec
 from strongroom_node.audit.hashing import Hasher
 from strongroom_node.sdk.mount import RUNNING_VERSION, Mount
 from strongroom_node.sdk.request import LISTS, Operation, Request
-from strongroom_node.sdk.response import Answer, Auth, Response, WrapInfo
+from strongroom_node.sdk.response import Auth, EncodedResponse, Response, WrapInfo
 from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.token import TokenEntry, derive_client_id
 
@@ -240,7 +240,7 @@ class EntryMaker:
             self._told[request.path] = _Told(source, mount, encoded)
         return encoded
 
-    def _format_raw_response(self, raw: Answer) -> dict[str, Any]:
+    def _format_raw_response(self, raw: EncodedResponse) -> dict[str, Any]:
         return {
             "http_content_type": raw.content_type,
             "http_raw_body": self._text(raw.body.decode("utf-8", "replace")),

@@ -6,7 +6,7 @@ from typing import Any
 
 import structlog
 
-from strongroom_node.sdk.running import Running
+from strongroom_node.sdk.running import BackgroundTasks
 
 RESTART_SECONDS = 1.0
 """The delay before a failed task is restarted."""
@@ -14,7 +14,7 @@ RESTART_SECONDS = 1.0
 _log = structlog.get_logger("core")
 
 
-class Background(Running):
+class Background(BackgroundTasks):
     """A supervisor of named loops. It logs and restarts a loop that fails, and cancels all loops on `stop`."""
 
     def start(self, name: str, loop: Callable[[], Coroutine[Any, Any, None]]) -> None:

@@ -6,7 +6,7 @@ from typing import Final
 import structlog
 
 from strongroom_node.sdk.engine import Engine
-from strongroom_node.sdk.running import Running
+from strongroom_node.sdk.running import BackgroundTasks
 
 CLOSE_SECONDS_MAX: Final = 5.0
 """The timeout for closing one engine. Sealing waits for it, so it equals the requests' grace period at shutdown."""
@@ -14,7 +14,7 @@ CLOSE_SECONDS_MAX: Final = 5.0
 _log = structlog.get_logger("core")
 
 
-def close(engine: Engine, path: str, closing: Running) -> None:
+def close(engine: Engine, path: str, closing: BackgroundTasks) -> None:
     """Start closing the engine of the mount at `path`. Engines that do not override `close` need no task."""
     if type(engine).close is not Engine.close:
         closing.begin(f"close {path}", _close_engine(engine, path))

@@ -12,7 +12,7 @@ import msgspec
 
 from strongroom_node.core.router import Route, Router
 from strongroom_node.expiration.reach import Reach
-from strongroom_node.sdk.errors import SystemAway, SystemRefused, Unavailable
+from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.errors import StorageError
@@ -51,14 +51,14 @@ class OutsideSystem:
         return self._reach.probe_at if self._reach.is_away else None
 
     def require(self) -> None:
-        """Raise SystemAway while the system is unreachable. One caller is let through when a probe is due."""
+        """Raise SystemUnreachable while the system is unreachable. One caller is let through when a probe is due."""
         if not self._reach.is_away:
             return
         now = self._now()
         seconds = self._reach.probe_at - now
         if seconds > 0:
             self._count_rejection()
-            raise SystemAway(f"{self._shown} cannot be reached ({self.error}), next try in {seconds:.0f} s")
+            raise SystemUnreachable(f"{self._shown} cannot be reached ({self.error}), next try in {seconds:.0f} s")
         self._reach.probe_at = now + TRY_SECONDS
 
     def retry(self) -> None:
@@ -85,12 +85,12 @@ class OutsideSystem:
         began = time.perf_counter()
         try:
             yield
-        except (OSError, SystemAway) as error:
+        except (OSError, SystemUnreachable) as error:
             reason = _describe_error(error)
             self._reach.silent(self._now())
             self._set_state("away", reason)
-            raise SystemAway(f"{self._shown} cannot be reached ({reason})") from None
-        except SystemRefused as error:
+            raise SystemUnreachable(f"{self._shown} cannot be reached ({reason})") from None
+        except SystemRejected as error:
             self._answered("refused", _describe_error(error))
             raise
         except Exception:

@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_node.sdk.fields import Ignored
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import LISTS, Request
-from strongroom_node.sdk.response import Response, done_with_warning
+from strongroom_node.sdk.response import Response, build_empty_response
 
 _LIST_PARAMETERS: Final = frozenset({"list", "scan", "after", "limit", "help"})
 _UNRECOGNIZED: Final = "Endpoint ignored these unrecognized parameters: [{}]"
@@ -51,4 +51,4 @@ def _warn_in_header(unrecognized: list[str], declaration: Path) -> Response | No
 
     suggestions = [matches[0] for name in names if (matches := get_close_matches(name, declaration.fields, n=1))]
     hint = f"; did you mean {', '.join(suggestions)}?" if suggestions else ""
-    return done_with_warning(_UNRECOGNIZED.format(" ".join(names)) + hint)
+    return build_empty_response(_UNRECOGNIZED.format(" ".join(names)) + hint)

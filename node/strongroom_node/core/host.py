@@ -7,7 +7,7 @@ from typing import Any
 from strongroom_node.audit.auditing import Rules
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_node.sdk.response import Pieces
+from strongroom_node.sdk.response import ChunkedBody
 from strongroom_node.telemetry.metrics import Metrics
 
 
@@ -15,7 +15,7 @@ async def _skip_reload(_subsystem: str) -> bool:
     return False
 
 
-def _reject_follow_log(_level: str, _format: str) -> Pieces:
+def _reject_follow_log(_level: str, _format: str) -> ChunkedBody:
     raise Unavailable("this process has no log")
 
 
@@ -38,7 +38,7 @@ class Host:
     log_levels: Callable[[], dict[str, str]] = dict
     set_log_level: Callable[[str, str], None] = _ignore_log_level
     """Takes a level ("" for the configured one) and a logger name ("" for all loggers)."""
-    follow_log: Callable[[str, str], Pieces] = _reject_follow_log
+    follow_log: Callable[[str, str], ChunkedBody] = _reject_follow_log
     """Takes the minimum level and the log format."""
     reload: Callable[[str], Awaitable[bool]] = _skip_reload
     """Reloads one part of the configuration, and returns whether that was possible."""

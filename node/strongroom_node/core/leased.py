@@ -6,7 +6,7 @@ from strongroom_node.core.mounts import MountTable
 from strongroom_node.core.router import Route, Router
 from strongroom_node.expiration.lease import Lease
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import BadRequest, Internal, SystemAway
+from strongroom_node.sdk.errors import BadRequest, Internal, SystemUnreachable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
@@ -61,12 +61,12 @@ class LeasedSecrets:
             await found[1].prolong(found[0].engine, _build_request(Operation.RENEW, found[0], lease), expire_time)
 
     async def run_task(self, accessor: str, kind: str, name: str) -> float | None:
-        """Run an engine's task and return its next due time, or None. Raises SystemAway for a tainted mount."""
+        """Run an engine's task and return its next due time, or None. Raises SystemUnreachable for a tainted mount."""
         mount = self._mounts.by_accessor(accessor)
         if mount is None:
             return None
         if mount.tainted:
-            raise SystemAway("the mount is being disabled or moved")  # causes an early retry
+            raise SystemUnreachable("the mount is being disabled or moved")  # causes an early retry
         route = self._router.of(mount)
         task = next((task for task in route.type.tasks if task.name == kind), None)
         if task is None:

@@ -10,7 +10,7 @@ from strongroom_node.core.parts import Parts
 from strongroom_node.core.router import Route, trim_trailing_slash
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.store import PolicyNotCompiled
-from strongroom_node.sdk.cidr import address_in
+from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.errors import (
     BadRequest,
     CredentialsInvalid,
@@ -28,7 +28,7 @@ from strongroom_node.sdk.fields import Field, coerce_fields
 from strongroom_node.sdk.help import path_help
 from strongroom_node.sdk.path import VERBS, Handler, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
-from strongroom_node.sdk.response import WARNING_HEADER, Answer, Response
+from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse, Response
 from strongroom_node.tokens.record import LAST_USE
 
 _ANSWERING = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN})
@@ -129,14 +129,14 @@ class Pipeline:
         tokens = self._parts.tokens
         if declaration is not None and declaration.unauthenticated:
             entry = tokens.lookup(request.token) if request.token else None
-            if entry is not None and address_in(request.remote_address, entry.bound_cidrs):
+            if entry is not None and is_address_allowed(request.remote_address, entry.bound_cidrs):
                 request.auth = entry
                 self._resolve_identity(request)
             return
         entry = tokens.lookup(request.token) if request.token else None
         if entry is None:
             raise InvalidToken if request.token else PermissionDenied
-        if entry.bound_cidrs and not address_in(request.remote_address, entry.bound_cidrs):
+        if entry.bound_cidrs and not is_address_allowed(request.remote_address, entry.bound_cidrs):
             raise PermissionDenied
         request.auth = entry
         self._resolve_identity(request)
@@ -288,7 +288,7 @@ def _limit_headers(response: Response, allowed: tuple[str, ...]) -> None:
     headers = response.headers
     if (raw := response.raw) is not None and raw.headers:
         headers = {**raw.headers, **headers}
-        response.raw = Answer(raw.status, raw.body, raw.content_type)
+        response.raw = EncodedResponse(raw.status, raw.body, raw.content_type)
     response.headers = {name: value for name, value in headers.items() if name.lower() in names}
 
 

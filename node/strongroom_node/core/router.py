@@ -8,10 +8,10 @@ from strongroom_node.core.mounts import MountTable, no_route
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.naming import Named, names_of
+from strongroom_node.sdk.naming import NamedPath, index_named_paths
 from strongroom_node.sdk.path import Path, PathTable, Where
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.running import Running
+from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_node.sdk.spelling import Spelling
 from strongroom_node.tokens.ttl import Limits
 from strongroom_storage.errors import StorageError
@@ -34,7 +34,7 @@ class Route:
     type: EngineType
     engine: Engine
     table: PathTable
-    names: Mapping[int, Named] = field(default_factory=dict)
+    names: Mapping[int, NamedPath] = field(default_factory=dict)
     """The table's paths that contain a name with several spellings, keyed by `id(path)`."""
 
     def match(self, relative: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
@@ -76,8 +76,8 @@ class Router:
         self._longest = 0
         """The length of the longest mount path, which bounds the prefix search."""
         self._routes: dict[str, Route] = {}
-        self._tables: dict[int, tuple[PathTable, Mapping[int, Named]]] = {}
-        self._closing = Running()
+        self._tables: dict[int, tuple[PathTable, Mapping[int, NamedPath]]] = {}
+        self._closing = BackgroundTasks()
         self._is_closed = False
 
     def find(self, path: str) -> Route | None:
@@ -183,7 +183,7 @@ class Router:
         paths = kind.paths_for(mount) if kind.paths_for is not None else kind.paths
         known = self._tables.get(id(paths))
         if known is None or known[0].paths is not paths:
-            known = self._tables[id(paths)] = PathTable(paths), names_of(paths)
+            known = self._tables[id(paths)] = PathTable(paths), index_named_paths(paths)
         route = Route(mount=mount, type=kind, engine=engine, table=known[0], names=known[1])
         self._routes[mount.path] = route
         return route

@@ -10,7 +10,7 @@ from strongroom_node.expiration.commits import Commits
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.lease import Lease
 from strongroom_node.expiration.queue import retry_at
-from strongroom_node.sdk.errors import SystemAway
+from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_storage.errors import FrameInvalid, InputRefused, StorageError
 from strongroom_storage.transaction import Transaction
 
@@ -34,7 +34,7 @@ HELD_SECONDS: Final = 3600.0
 A node of the first release does not know about held leases, and may be active during an upgrade.
 """
 
-OUTAGES: Final = (SystemAway, ConnectionError, TimeoutError)
+OUTAGES: Final = (SystemUnreachable, ConnectionError, TimeoutError)
 """The errors that mean an engine's system is unreachable or unresponsive. They do not count as failed attempts."""
 
 T = TypeVar("T")
@@ -171,7 +171,7 @@ class Removal:
                 async with asyncio.timeout(REMOVAL_SECONDS_MAX):
                     if await self._secrets.revoke_together(leases):
                         return [None] * len(leases)
-            except (SystemAway, ConnectionError) as error:
+            except (SystemUnreachable, ConnectionError) as error:
                 return [error] * len(leases)
             except Exception:  # noqa: BLE001, S110  -- individual retries show which lease is at fault
                 pass

@@ -12,7 +12,7 @@ from strongroom_node.expiration.index import LeaseIndex, system_key
 from strongroom_node.expiration.lease import UNREADABLE, Lease
 from strongroom_node.expiration.queue import SystemQueue
 from strongroom_node.expiration.removal import OUTAGES, Removal, Results
-from strongroom_node.sdk.running import Running
+from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_storage.errors import StorageError
 
 HOLD_BATCH: Final = 256
@@ -48,7 +48,7 @@ class Systems:
         self._removal = removal
         self._now = now
         self._queues: dict[str, SystemQueue] = {}
-        self.running = Running()
+        self.running = BackgroundTasks()
         self._known: set[str] = set()
         self._waited: set[str] = set()  # IDs of intents that can be revoked without waiting again
         self._patience = PATIENCE_SECONDS

@@ -17,7 +17,7 @@ from strongroom_node.expiration.index import LeaseIndex, due_key, parse_due
 from strongroom_node.expiration.lease import UNREADABLE
 from strongroom_node.expiration.queue import RETRY_SECONDS_FIRST
 from strongroom_node.expiration.removal import ERROR_CHARACTERS_MAX, OUTAGES, stops_node
-from strongroom_node.sdk.running import Running
+from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.errors import StorageError
 from strongroom_storage.transaction import Transaction
@@ -86,7 +86,7 @@ class TaskRunner:
     """Runs due tasks through their engines. `now` returns Unix seconds."""
 
     def __init__(self, tasks: Tasks, run: RunTask, now: Callable[[], float]) -> None:
-        self.running = Running()
+        self.running = BackgroundTasks()
         self._tasks = tasks
         self._run = run
         self._now = now

@@ -26,7 +26,7 @@ from strongroom_node.ha.restorer import Restorer
 from strongroom_node.ha.roster import Roster
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.running import Running
+from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.drill")
@@ -110,7 +110,7 @@ class Drills:
         self._now = now
         self._lock = asyncio.Lock()  # peers accept few connections from one node, and a mount is removed only once
         self._started = asyncio.Event()
-        self._tasks = Running()
+        self._tasks = BackgroundTasks()
 
     def read_latest(self) -> DrillRecord | None:
         """Read the record of the latest drill, if there was one."""

@@ -21,7 +21,7 @@ from strongroom_node.ha.wire import WireInvalid, decode_answer, encode_request
 from strongroom_node.sdk.errors import BadRequest, PreconditionFailed, RedirectToActive, RequestError, Unavailable
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.errors import CommitUnknown, LogBusy, NotActive, StorageError
 
 READS: Final = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN, Operation.HELP})
@@ -134,7 +134,7 @@ class Gateway:
         except NotActive as error:
             raise ForwardRefused("this node is not active any more") from error
 
-    async def send(self, header: Mapping[str, str], payload: bytes) -> Answer:
+    async def send(self, header: Mapping[str, str], payload: bytes) -> EncodedResponse:
         """Send a message to the active node, waiting for one if necessary. Raises Unavailable or CommitUnknown."""
         deadline = time.monotonic() + LEADER_SECONDS_MAX
         while True:
@@ -303,14 +303,14 @@ class Gateway:
         self.unknown += 1
         return CommitUnknown("the active node did not say how the request ended")
 
-    async def _forward_or_raise_unknown(self, header: Mapping[str, str], payload: bytes) -> tuple[Answer, int]:
+    async def _forward_or_raise_unknown(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
         """Return the active node's response and the index of its last write. Raises CommitUnknown."""
         try:
             return await self._asked(header, payload)
         except ForwardUnknown as error:
             raise self._record_unknown_outcome() from error
 
-    async def _asked(self, header: Mapping[str, str], payload: bytes) -> tuple[Answer, int]:
+    async def _asked(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
         reply = await self._forward(header, payload, FORWARD_SECONDS_MAX)
         self.forwarded += 1
         try:

@@ -11,8 +11,8 @@ from multidict import CIMultiDict, CIMultiDictProxy
 
 from strongroom_cluster.forwarding.frames import PAYLOAD_BYTES_MAX
 from strongroom_cluster.forwarding.outcome import Answer as Reply
-from strongroom_node.sdk.request import WRITES, Call, Operation, Request, Unread, is_object
-from strongroom_node.sdk.response import Answer
+from strongroom_node.sdk.request import WRITES, Call, DeferredBody, Operation, Request, is_object
+from strongroom_node.sdk.response import EncodedResponse
 
 _CEREMONIES: Final = frozenset(
     f"sys/{name}"
@@ -71,7 +71,7 @@ def encode_request(request: Request) -> bytes:
     return packed
 
 
-def decode_request(data: bytes, leave: Callable[[bytes, str], Unread] | None = None) -> Request:
+def decode_request(data: bytes, leave: Callable[[bytes, str], DeferredBody] | None = None) -> Request:
     """Decode the output of `encode_request` into a request for the pipeline. Raises WireInvalid.
 
     A body that holds the fields is passed undecoded to `leave`, because its sender is not authenticated yet. Without
@@ -97,7 +97,7 @@ def decode_request(data: bytes, leave: Callable[[bytes, str], Unread] | None = N
     return request
 
 
-def encode_answer(answer: Answer, index: int = 0) -> Reply:
+def encode_answer(answer: EncodedResponse, index: int = 0) -> Reply:
     """Encode a response for another node or process. `index` is that of the request's last write, or 0 for none."""
     header = {"status": str(answer.status), "type": answer.content_type, **(answer.headers or {})}
     if index:
@@ -105,13 +105,13 @@ def encode_answer(answer: Answer, index: int = 0) -> Reply:
     return Reply(header, answer.body)
 
 
-def decode_answer(reply: Reply) -> tuple[Answer, int]:
+def decode_answer(reply: Reply) -> tuple[EncodedResponse, int]:
     """Decode the output of `encode_answer` into the response and the index. Raises WireInvalid."""
     headers = dict(reply.header)
     status, content_type, index = headers.pop("status", ""), headers.pop("type", ""), headers.pop("index", "0")
     if not (status.isascii() and status.isdigit() and len(status) == 3 and index.isascii() and index.isdigit()):
         raise WireInvalid("an answer has a wrong shape")
-    return Answer(int(status), reply.payload, content_type, headers or None), int(index)
+    return EncodedResponse(int(status), reply.payload, content_type, headers or None), int(index)
 
 
 def as_ceremony(data: bytes) -> bytes | None:

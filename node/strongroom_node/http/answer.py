@@ -12,16 +12,16 @@ from strongroom_node.http.errors import error_body
 from strongroom_node.http.fixed_lines import ALWAYS, Fixed, header_line
 from strongroom_node.sdk.envelope import envelope
 from strongroom_node.sdk.errors import Internal
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 _BODILESS: Final = frozenset({204, 304})
 _ENCODER: Final = msgspec.json.Encoder()
 
 
-def of_response(request_id: str, response: Response | None) -> Answer:
+def of_response(request_id: str, response: Response | None) -> EncodedResponse:
     """Convert the core's response to an HTTP response. Raises Internal for a streaming response."""
     if response is None:
-        return Answer(204)
+        return EncodedResponse(204)
     if response.stream is not None:
         raise Internal("an answer of this size is only given by the node that was asked")
     headers = response.headers or None
@@ -30,18 +30,18 @@ def of_response(request_id: str, response: Response | None) -> Answer:
         return raw if headers is None else raw.adding(headers)
     status = response.status or (404 if response.missing else 200)
     if status == 202 and response.data is None and not response.warnings:
-        return Answer(202, headers=headers)
-    return Answer(status, _ENCODER.encode(envelope(request_id, response)), headers=headers)
+        return EncodedResponse(202, headers=headers)
+    return EncodedResponse(status, _ENCODER.encode(envelope(request_id, response)), headers=headers)
 
 
-def of_json(value: object, status: int = 200) -> Answer:
+def of_json(value: object, status: int = 200) -> EncodedResponse:
     """Build a response from a JSON value, without Vault's envelope."""
-    return Answer(status, _ENCODER.encode(value))
+    return EncodedResponse(status, _ENCODER.encode(value))
 
 
-def of_errors(status: int, messages: tuple[str, ...], headers: Mapping[str, str] | None = None) -> Answer:
+def of_errors(status: int, messages: tuple[str, ...], headers: Mapping[str, str] | None = None) -> EncodedResponse:
     """Build an error response."""
-    return Answer(status, error_body(messages), headers=headers or None)
+    return EncodedResponse(status, error_body(messages), headers=headers or None)
 
 
 @lru_cache(maxsize=512)
@@ -74,7 +74,7 @@ class DateLine:
         return self._line
 
 
-def wire_start(answer: Answer, fixed: Fixed, date: bytes, *, closes: bool) -> bytes:
+def wire_start(answer: EncodedResponse, fixed: Fixed, date: bytes, *, closes: bool) -> bytes:
     """Serialize the status line and headers, up to but excluding the header that frames the body."""
     start = _format_head_prefix(answer.status, answer.content_type, fixed.lines, closes) + date
     headers = answer.headers
@@ -85,7 +85,7 @@ def wire_start(answer: Answer, fixed: Fixed, date: bytes, *, closes: bool) -> by
 
 
 def wire(
-    answer: Answer, fixed: Fixed = ALWAYS, date: bytes = b"", *, closes: bool = False, is_head: bool = False
+    answer: EncodedResponse, fixed: Fixed = ALWAYS, date: bytes = b"", *, closes: bool = False, is_head: bool = False
 ) -> bytes:
     """Serialize a response. `date` is a complete header line. Invalid headers are omitted."""
     start = wire_start(answer, fixed, date, closes=closes)

@@ -13,7 +13,7 @@ from strongroom_node.http.messages import Messages
 from strongroom_node.http.pace import Pace
 from strongroom_node.http.streaming import send
 from strongroom_node.http.upload import Incoming
-from strongroom_node.sdk.response import Answer
+from strongroom_node.sdk.response import EncodedResponse
 
 if TYPE_CHECKING:
     from strongroom_node.http.listener import Listener
@@ -249,7 +249,7 @@ class Connection(asyncio.Protocol):
             pace = Pace(listener.loop.time(), listener.settings.timeouts.body)
             self._upload = Incoming(head, pace, self._send_continue, self._update_flow_control)
         answer = listener.responder.begin(head, body or b"", self, self._upload)
-        if isinstance(answer, Answer):
+        if isinstance(answer, EncodedResponse):
             self._release_body()
             self._send(head, answer)
             return
@@ -262,7 +262,7 @@ class Connection(asyncio.Protocol):
             self.state = states.UPLOAD_BEGUN[self.state]
             self._feed_upload(self._upload)
 
-    async def _await_and_send(self, head: Head, work: Coroutine[Any, Any, Answer]) -> None:
+    async def _await_and_send(self, head: Head, work: Coroutine[Any, Any, EncodedResponse]) -> None:
         answer = await work
         if self._held:
             self._release_body()
@@ -280,7 +280,7 @@ class Connection(asyncio.Protocol):
                 self.state = states.SENT[self.state]
                 self._set_deadline(self._listener.settings.timeouts.idle)
 
-    def _send(self, head: Head | None, answer: Answer) -> None:
+    def _send(self, head: Head | None, answer: EncodedResponse) -> None:
         """Write a response. If `head` is None, close the connection afterwards."""
         if self.state >= states.PASSED or self.transport.is_closing():
             return

@@ -6,7 +6,7 @@ from strongroom_node.core.parts import Parts
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.head import Head
 from strongroom_node.http.settings import CORSSettings
-from strongroom_node.sdk.response import Answer
+from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.system.config import CORS_HEADERS
 
 _METHODS: Final = ("DELETE", "GET", "OPTIONS", "POST", "PUT", "LIST", "PATCH")
@@ -17,7 +17,7 @@ class Decision:
 
     __slots__ = ("headers", "preflight")
 
-    def __init__(self, headers: dict[str, str], preflight: Answer | None = None) -> None:
+    def __init__(self, headers: dict[str, str], preflight: EncodedResponse | None = None) -> None:
         self.headers = headers
         self.preflight = preflight
 
@@ -49,8 +49,8 @@ def decide(parts: Parts, listener: CORSSettings | None, origin: str, head: Head)
     if head.method != "OPTIONS":
         return Decision(headers)
     if wanted is None or wanted not in _METHODS:
-        return Decision(headers, Answer(405, content_type=""))
+        return Decision(headers, EncodedResponse(405, content_type=""))
     headers["Access-Control-Allow-Methods"] = ", ".join(_METHODS)
     headers["Access-Control-Allow-Headers"] = ", ".join(settings["allowed_headers"])
     headers["Access-Control-Max-Age"] = "300"
-    return Decision(headers, Answer(200, content_type="", headers=headers))
+    return Decision(headers, EncodedResponse(200, content_type="", headers=headers))

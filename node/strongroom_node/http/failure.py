@@ -5,15 +5,15 @@ import structlog
 from strongroom_node.http.answer import of_errors, of_json
 from strongroom_node.http.errors import INTERNAL_ERROR, headers_of, refusal
 from strongroom_node.sdk.errors import RedirectToActive
-from strongroom_node.sdk.response import Answer
+from strongroom_node.sdk.response import EncodedResponse
 
 _log = structlog.get_logger("http")
 
 
-def answer_to(error: Exception, request_id: str = "", target: str = "") -> Answer:
+def answer_to(error: Exception, request_id: str = "", target: str = "") -> EncodedResponse:
     """Build the response to a failed request. `target` is the path and query to use in a redirect."""
     if isinstance(error, RedirectToActive):
-        return Answer(307, headers={"Location": error.address.rstrip("/") + target})
+        return EncodedResponse(307, headers={"Location": error.address.rstrip("/") + target})
     found = refusal(error)
     if found is None:
         _log.error("request failed", error=type(error).__name__, at=_locate_error(error), request_id=request_id)

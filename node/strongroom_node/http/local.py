@@ -12,7 +12,7 @@ from strongroom_node.http.fields import read_small_body
 from strongroom_node.http.forwarded import is_within
 from strongroom_node.http.head import Head
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import WARNING_HEADER, Answer
+from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse
 from strongroom_storage.crypto.entropy import random_uuid
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ _TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
-def health(core: "Core", head: Head, query: str) -> Answer:
+def health(core: "Core", head: Head, query: str) -> EncodedResponse:
     """Handle `sys/health`: report this node's state with status codes that a load balancer can override."""
     if head.method not in {"GET", "HEAD"}:
         raise WireError(405, verbs=["GET", "HEAD"])
@@ -74,7 +74,7 @@ def _read_flag(fields: dict[str, Any], name: str) -> bool:
     return text in _TRUE
 
 
-def leader(core: "Core", head: Head, _query: str) -> Answer:
+def leader(core: "Core", head: Head, _query: str) -> EncodedResponse:
     """Handle `sys/leader`: report the active node."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
@@ -97,7 +97,7 @@ def require_here(core: "Core", *, is_here: bool) -> None:
         raise WireError(403, "a node joins when told so on its own machine, or by retry_join in its configuration")
 
 
-async def join(core: "Core", head: Head, body: bytes) -> Answer:
+async def join(core: "Core", head: Head, body: bytes) -> EncodedResponse:
     """Handle `sys/storage/raft/join`: join this uninitialized node to a cluster."""
     if head.method not in {"POST", "PUT"}:
         raise WireError(405, verbs=["POST", "PUT"])
@@ -109,7 +109,7 @@ async def join(core: "Core", head: Head, body: bytes) -> Answer:
     return answer.adding({WARNING_HEADER: STAYS}) if was_member else answer
 
 
-async def ceremony(core: "Core", head: Head, body: bytes, path: str, remote: tuple[str, int]) -> Answer:
+async def ceremony(core: "Core", head: Head, body: bytes, path: str, remote: tuple[str, int]) -> EncodedResponse:
     """Handle the endpoints that work while sealed: initialization, unsealing and joining a cluster.
 
     Audit devices are available only after unsealing, so only the request with the final unseal key is audited.
@@ -124,22 +124,22 @@ async def ceremony(core: "Core", head: Head, body: bytes, path: str, remote: tup
         opened = Request(Operation.UPDATE, path, id=random_uuid(), remote_address=remote[0], remote_port=remote[1])
         await core.parts.audit.request(opened)
         await core.parts.audit.response(opened, None, None)
-    return Answer(204) if result is None else of_json(result)
+    return EncodedResponse(204) if result is None else of_json(result)
 
 
-def refused(_core: "Core", _head: Head, _query: str) -> Answer:
+def refused(_core: "Core", _head: Head, _query: str) -> EncodedResponse:
     """Reject an unauthenticated rekey or root generation endpoint that this listener disables."""
     raise WireError(405, "1 error occurred:\n\t* unsupported operation\n\n")
 
 
-def in_flight(core: "Core", head: Head, _query: str) -> Answer:
+def in_flight(core: "Core", head: Head, _query: str) -> EncodedResponse:
     """Handle `sys/in-flight-req` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
     return of_json(core.traffic.in_flight())
 
 
-def metrics(core: "Core", head: Head, query: str) -> Answer:
+def metrics(core: "Core", head: Head, query: str) -> EncodedResponse:
     """Handle `sys/metrics` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
@@ -147,7 +147,7 @@ def metrics(core: "Core", head: Head, query: str) -> Answer:
     return core.parts.metrics.render(wanted if isinstance(wanted, str) else "", head.headers.get("Accept", ""))
 
 
-Local = Callable[["Core", Head, str], Answer]
+Local = Callable[["Core", Head, str], EncodedResponse]
 
 ALWAYS: Final[dict[str, Local]] = {"sys/health": health, "sys/leader": leader}
 """Endpoints that every node serves itself, synchronously."""

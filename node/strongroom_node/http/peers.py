@@ -16,7 +16,7 @@ from strongroom_node.http.failure import answer_to
 from strongroom_node.http.unread import leave
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Answer
+from strongroom_node.sdk.response import EncodedResponse
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import CommitUnknown
 
@@ -76,7 +76,7 @@ class PeerRequests:
             answer = answer_to(error)
         return encode_answer(answer, index)
 
-    async def _handle_request(self, request: Request) -> Answer:
+    async def _handle_request(self, request: Request) -> EncodedResponse:
         try:
             return of_response(request.id, await self._core.traffic.handle_forwarded(request))
         except CommitUnknown as error:
@@ -84,23 +84,23 @@ class PeerRequests:
                 raise ForwardUnknown(str(error)) from error
             raise
 
-    async def _handle_internal(self, peers: Peers, forwarded: Forwarded) -> Answer:
+    async def _handle_internal(self, peers: Peers, forwarded: Forwarded) -> EncodedResponse:
         match forwarded.header.get(KIND):
             case "ceremony":
                 return await self._handle_legacy_ceremony(forwarded.payload)
             case "echo":
                 await peers.heard(forwarded.peer, forwarded.payload)
-                return Answer(204)
+                return EncodedResponse(204)
             case "audit":
                 await self._core.auditing.anchors.heard(forwarded.peer, forwarded.payload)
-                return Answer(204)
+                return EncodedResponse(204)
             case "drill" if self._core.drills is not None:
                 await self._core.drills.receive_outcome(forwarded.payload)
-                return Answer(204)
+                return EncodedResponse(204)
             case _:
                 raise BadRequest("a request of no known kind was forwarded")
 
-    async def _handle_legacy_ceremony(self, payload: bytes) -> Answer:
+    async def _handle_legacy_ceremony(self, payload: bytes) -> EncodedResponse:
         """Handle a ceremony step in the first release's format, which does not identify the client."""
         try:
             method, path, fields = msgspec.msgpack.decode(payload, type=tuple[str, str, dict[str, Any] | None])

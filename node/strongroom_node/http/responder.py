@@ -20,7 +20,7 @@ from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.streaming import begun
 from strongroom_node.http.upload import Incoming
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer
+from strongroom_node.sdk.response import EncodedResponse
 
 if TYPE_CHECKING:
     from strongroom_node.core.core import Core
@@ -57,7 +57,7 @@ class Responder(ABC):
 
     def begin(
         self, head: Head, body: bytes, connection: "Connection", upload: Incoming | None = None
-    ) -> Answer | Coroutine[Any, Any, Answer]:
+    ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Return the response to a request, or a coroutine that produces it if it may have to wait.
 
         Expected errors become responses in both cases. `upload` is a body that has yet to be received.
@@ -77,7 +77,7 @@ class Responder(ABC):
             made = self._route(head, body, path, query, remote, connection, upload)
         except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
             made = answer_to(error)
-        if not isinstance(made, Answer):
+        if not isinstance(made, EncodedResponse):
             return made if cors is None else _add_cors_headers(made, cors)
         if cors is not None:
             made = made.adding(cors.headers)
@@ -95,7 +95,7 @@ class Responder(ABC):
         remote: tuple[str, int],
         connection: "Connection",
         upload: Incoming | None,
-    ) -> Answer | Coroutine[Any, Any, Answer]:
+    ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         settings = self.settings
         if settings.metrics_only:
             if path != (settings.metrics_path or API + _METRICS):
@@ -128,13 +128,13 @@ class Responder(ABC):
         remote: tuple[str, int] = ("", 0),
         *,
         is_here: bool = True,
-    ) -> Answer | Coroutine[Any, Any, Answer]:
+    ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Handle a local status endpoint or an init, unseal or join request. `path` must be one of these.
 
         `is_here` is false for a join request from another machine.
         """
 
-    async def _ask(self, request: Request, target: str) -> Answer:
+    async def _ask(self, request: Request, target: str) -> EncodedResponse:
         try:
             response = await self.handle(request)
             if response is not None and response.stream is not None:
@@ -163,27 +163,27 @@ class CoreResponder(Responder):
         remote: tuple[str, int] = ("", 0),
         *,
         is_here: bool = True,
-    ) -> Answer | Coroutine[Any, Any, Answer]:
+    ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Handle a local endpoint with the core. Raises WireError."""
         if path == local.JOIN:
             local.require_here(self.core, is_here=is_here)
         answers = self.local.get(path)
         return self._run_ceremony(head, body, path, remote) if answers is None else answers(self.core, head, query)
 
-    async def _run_ceremony(self, head: Head, body: bytes, path: str, remote: tuple[str, int]) -> Answer:
+    async def _run_ceremony(self, head: Head, body: bytes, path: str, remote: tuple[str, int]) -> EncodedResponse:
         try:
             return await local.ceremony(self.core, head, body, path, remote)
         except Exception as error:  # noqa: BLE001 -- the edge, as above
             return answer_to(error)
 
 
-async def _add_cors_headers(work: Coroutine[Any, Any, Answer], cors: Decision) -> Answer:
+async def _add_cors_headers(work: Coroutine[Any, Any, EncodedResponse], cors: Decision) -> EncodedResponse:
     return (await work).adding(cors.headers)
 
 
-def _handle_non_api_path(head: Head, path: str) -> Answer:
+def _handle_non_api_path(head: Head, path: str) -> EncodedResponse:
     if path == "/" and head.method in {"GET", "HEAD"}:
-        return Answer(307, headers={"Location": "/ui/"})
+        return EncodedResponse(307, headers={"Location": "/ui/"})
     if path.startswith("/ui"):
         return of_errors(404, ("there is no web interface in this version",))
     return of_errors(404, ())

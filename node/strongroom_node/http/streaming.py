@@ -9,7 +9,7 @@ from strongroom_node.http import states
 from strongroom_node.http.answer import wire_start
 from strongroom_node.http.head import Head
 from strongroom_node.http.pace import Pace
-from strongroom_node.sdk.response import Answer, Pieces, Stream
+from strongroom_node.sdk.response import ChunkedBody, EncodedResponse, Stream
 
 if TYPE_CHECKING:
     from strongroom_node.http.connection import Connection
@@ -26,7 +26,7 @@ class _ClientGone(Exception):
     """The client disconnected during the response."""
 
 
-async def begun(stream: Stream, headers: Mapping[str, str]) -> Answer:
+async def begun(stream: Stream, headers: Mapping[str, str]) -> EncodedResponse:
     """Build a streaming response with its first chunk, so that an early failure still gets a normal error response."""
     pieces = aiter(stream.pieces)
     try:
@@ -34,13 +34,13 @@ async def begun(stream: Stream, headers: Mapping[str, str]) -> Answer:
     except BaseException:
         stream.pieces.close()
         raise
-    return Answer(200, first, stream.content_type, headers or None, _Rest(stream.pieces, pieces))
+    return EncodedResponse(200, first, stream.content_type, headers or None, _Rest(stream.pieces, pieces))
 
 
 class _Rest:
     """The chunks after the first."""
 
-    def __init__(self, whole: Pieces, rest: AsyncIterator[bytes]) -> None:
+    def __init__(self, whole: ChunkedBody, rest: AsyncIterator[bytes]) -> None:
         self._whole, self._rest = whole, rest
 
     def __aiter__(self) -> AsyncIterator[bytes]:
@@ -51,7 +51,13 @@ class _Rest:
 
 
 async def send(
-    connection: "Connection", head: Head, answer: Answer, pieces: Pieces, listener: "Listener", *, closes: bool
+    connection: "Connection",
+    head: Head,
+    answer: EncodedResponse,
+    pieces: ChunkedBody,
+    listener: "Listener",
+    *,
+    closes: bool,
 ) -> bool:
     """Write a streaming response to its end. Return False if the client disconnected, and reraise other errors.
 
@@ -69,7 +75,13 @@ async def send(
 
 
 async def _write_chunks(
-    connection: "Connection", head: Head, answer: Answer, pieces: Pieces, listener: "Listener", *, closes: bool
+    connection: "Connection",
+    head: Head,
+    answer: EncodedResponse,
+    pieces: ChunkedBody,
+    listener: "Listener",
+    *,
+    closes: bool,
 ) -> None:
     """Write the chunks, requesting each only once the client has caught up, so that few are held in memory."""
     chunked = head.knows_chunks

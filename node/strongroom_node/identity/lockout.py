@@ -13,7 +13,7 @@ from typing import Any, Final
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names import fold_case, without_accents
+from strongroom_node.sdk.names import fold_case, strip_accents
 
 COUNTERS_MAX: Final = 50_000
 LOCKS_MAX: Final = 50_000
@@ -161,7 +161,7 @@ class Lockout:
 
 def _build_user_key(accessor: str, alias: str) -> User:
     """Normalize the alias, so that variants that a directory treats as one name share one failure counter."""
-    return accessor, without_accents(fold_case(alias))
+    return accessor, strip_accents(fold_case(alias))
 
 
 def _read_seconds(given: Mapping[str, Any], name: str, default: float) -> float:

@@ -44,7 +44,7 @@ class Agent:
         headers = {"Content-Type": "application/json"} | ({"X-Consul-Token": token} if token else {})
         url = f"{self.base}/v1/{path}"
         try:
-            answer = await web.ask(
+            answer = await web.send_request(
                 method, url, headers=headers, body=body, tls=self.tls, seconds=seconds, unix_socket=self.unix_socket
             )
         except web.WebFailed as error:
@@ -72,7 +72,7 @@ def find_agent(settings: Mapping[str, Any], environ: Mapping[str, str]) -> Agent
         return Agent("http://localhost", token, None, token_file, address.removeprefix("unix://"))
     has_tls = environ.get("CONSUL_HTTP_SSL", "").lower() in {"1", "true"}
     scheme = "https" if has_tls else settings.get("scheme") or "http"
-    base = web.base_address(address if "://" in address else f"{scheme}://{address}")
+    base = web.parse_base_url(address if "://" in address else f"{scheme}://{address}")
     return Agent(base, token, _build_tls_context(settings, environ) if base.startswith("https:") else None, token_file)
 
 
@@ -81,7 +81,7 @@ def _build_tls_context(settings: Mapping[str, Any], environ: Mapping[str, str]) 
     ca_file = settings.get("tls_ca_file") or environ.get("CONSUL_CACERT")
     certificate = settings.get("tls_cert_file") or environ.get("CONSUL_CLIENT_CERT")
     try:
-        context = web.trusting(Path(ca_file).read_text(encoding="ascii", errors="ignore") if ca_file else "")
+        context = web.create_tls_context(Path(ca_file).read_text(encoding="ascii", errors="ignore") if ca_file else "")
         if certificate:
             context.load_cert_chain(
                 certificate, settings.get("tls_key_file") or environ.get("CONSUL_CLIENT_KEY") or None

@@ -51,12 +51,14 @@ class KubernetesRegistration:
         changes = {"metadata": {"labels": {name: str(value).lower() for name, value in labels.items()}}}
         try:
             token, ca = ((self._folder / name).read_text().strip() for name in ("token", "ca.crt"))
-            tls = web.trusting(ca) if self._url.startswith("https:") else None
+            tls = web.create_tls_context(ca) if self._url.startswith("https:") else None
         except (OSError, ValueError) as error:
             raise PublishFailed(f"{self._folder} has no token and certificate of an account: {error}") from error
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/merge-patch+json"}
         try:
-            answer = await web.ask("PATCH", self._url, headers=headers, body=msgspec.json.encode(changes), tls=tls)
+            answer = await web.send_request(
+                "PATCH", self._url, headers=headers, body=msgspec.json.encode(changes), tls=tls
+            )
         except web.WebFailed as error:
             raise PublishFailed(f"the API of Kubernetes does not answer: {error}") from error
         if answer.status == 403:
@@ -80,6 +82,6 @@ def make(
     host, port = environ.get("KUBERNETES_SERVICE_HOST", ""), environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host:
         raise ValueError("KUBERNETES_SERVICE_HOST is not set, so this is no pod")
-    base = web.base_address(f"https://{f'[{host}]' if ':' in host else host}:{port}")
+    base = web.parse_base_url(f"https://{f'[{host}]' if ':' in host else host}:{port}")
     path = f"/api/v1/namespaces/{names['namespace']}/pods/{names['pod_name']}"
     return KubernetesRegistration(base, path, place.version, folder)

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 from xml.etree import ElementTree as ET
 
 from strongroom_node.sdk import web
-from strongroom_node.sdk.aws_partitions import address_of, partition_of
+from strongroom_node.sdk.aws_partitions import build_service_host, find_region_partition
 from strongroom_node.sdk.aws_signature import AWSKeys, signed
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
@@ -41,12 +41,12 @@ ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
 """Enterprise fields that Vault declares alongside the access key, in the engine and in the auth method."""
 ENTERPRISE_DEFAULTS: Final = {name: field.default for name, field in ENTERPRISE_FIELDS.items()}
 """Their values in a read response."""
-ENTERPRISE_ANSWER: Final[Mapping[str, Field]] = {
+ENTERPRISE_RESPONSE: Final[Mapping[str, Field]] = {
     name: {bool: Bool, int: Int, str: Text}[type(value)]("Always empty.") for name, value in ENTERPRISE_DEFAULTS.items()
 }
 
 
-class AWSAway(UpstreamFailed):
+class AWSUnavailable(UpstreamFailed):
     """AWS is unreachable (`status` is 0), failed, or throttled a call. A throttled call had no effect."""
 
     def __init__(self, message: str, *, is_throttled: bool = False, status: int = 0) -> None:
@@ -55,7 +55,7 @@ class AWSAway(UpstreamFailed):
         self.is_throttled = is_throttled
 
 
-class AWSRefused(UpstreamFailed):
+class AWSErrorResponse(UpstreamFailed):
     """An AWS error response. `reason` is the AWS error message, which may name accounts and users."""
 
     def __init__(self, action: str, code: str, reason: str = "") -> None:
@@ -64,7 +64,7 @@ class AWSRefused(UpstreamFailed):
         self.reason = reason
 
 
-def describe_refusal(error: AWSRefused) -> str:
+def describe_aws_error(error: AWSErrorResponse) -> str:
     """Return the action and error code with AWS' message, which names the resource at fault."""
     return f"{error.messages[0]}: {error.reason}" if error.reason else error.messages[0]
 
@@ -78,19 +78,21 @@ def check_endpoint(field: str, endpoint: str) -> None:
     """Raise BadRequest, naming the field, unless an endpoint is empty, a host or an HTTP URL."""
     try:
         if endpoint:
-            web.base_address(endpoint_url(endpoint))
+            web.parse_base_url(endpoint_url(endpoint))
     except ValueError as error:
         raise BadRequest(f"{field} is {error}") from error
 
 
-def place_of(service: str, region: str) -> tuple[str, str]:
+def resolve_endpoint(service: str, region: str) -> tuple[str, str]:
     """Return the endpoint URL and the signing region of a service, for an account in the given region.
 
     `AWS_ENDPOINT_URL_<SERVICE>`, then `AWS_ENDPOINT_URL`, override the URL, as they do for AWS' own tools.
     """
-    partition = partition_of(region)
+    partition = find_region_partition(region)
     host, signed_for = (
-        (partition.iam_host, partition.iam_region) if service == "iam" else (address_of(service, region), region)
+        (partition.iam_host, partition.iam_region)
+        if service == "iam"
+        else (build_service_host(service, region), region)
     )
     named = os.environ.get(f"AWS_ENDPOINT_URL_{service.upper()}") or os.environ.get("AWS_ENDPOINT_URL")
     return named or f"https://{host}", signed_for
@@ -105,12 +107,14 @@ class AWS:
         self.keys = keys
         self._now = now
 
-    async def ask(self, service: str, url: str, region: str, action: str, **parameters: str) -> ET.Element:
-        """Sign and send one call. Raises AWSRefused, or AWSAway if there is no usable response."""
+    async def call(self, service: str, url: str, region: str, action: str, **parameters: str) -> ET.Element:
+        """Sign and send one call. Raises AWSErrorResponse, or AWSUnavailable if there is no usable response."""
         url = endpoint_url(url)
         body = urlencode({"Action": action, "Version": _VERSIONS[service], **parameters}).encode()
         headers = signed(self.keys, service, region, url, body, self._now())
         return await send(url, headers, body, action, max_retries=self._max_retries)
+
+    ask = call  # the released name
 
 
 async def list_members(call: Callable[..., Awaitable[ET.Element]]) -> list[ET.Element]:
@@ -126,13 +130,13 @@ async def list_members(call: Callable[..., Awaitable[ET.Element]]) -> list[ET.El
     raise UpstreamFailed(f"AWS returns a list of more than {PAGES_MAX} pages")
 
 
-def temporary_keys(root: ET.Element) -> AWSKeys:
+def parse_temporary_credentials(root: ET.Element) -> AWSKeys:
     """Return the temporary credentials in an STS response."""
     names = ("AccessKeyId", "SecretAccessKey", "SessionToken")
     return AWSKeys(*(root.findtext(f".//{{*}}Credentials/{{*}}{name}", "") for name in names))
 
 
-async def keys_of_node(system: SystemView) -> AWSKeys:
+async def load_node_credentials(system: SystemView) -> AWSKeys:
     """Return the node's AWS credentials, or raise UpstreamFailed.
 
     The AWS SDK searches the environment, files, web identity, and container and instance metadata.
@@ -169,7 +173,7 @@ def _session() -> Any:
 
 
 async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *, max_retries: int = 0) -> ET.Element:
-    """Send a signed call and return the root of its response. Raises AWSRefused or AWSAway.
+    """Send a signed call and return the root of its response. Raises AWSErrorResponse or AWSUnavailable.
 
     A throttled call is retried up to `max_retries` times, and so is one that got a 5xx, unless it creates a user or a
     key: the failed call may have taken effect, and no lease or role would track the second key.
@@ -177,7 +181,7 @@ async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *
     for retry in range(min(DEFAULT_RETRIES if max_retries < 0 else max_retries, RETRIES_MAX)):
         try:
             return await _send_once(url, headers, body, action)
-        except AWSAway as error:
+        except AWSUnavailable as error:
             if not (error.is_throttled or (error.status >= 500 and not action.startswith("Create"))):
                 raise
         await asyncio.sleep(RETRY_DELAY_SECONDS * 2**retry)
@@ -186,9 +190,9 @@ async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *
 
 async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: str) -> ET.Element:
     try:
-        answer = await web.ask("POST", url.rstrip("/") + "/", headers=headers, body=body)
+        answer = await web.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
     except web.WebFailed as error:
-        raise AWSAway(f"AWS does not answer: {error}") from error
+        raise AWSUnavailable(f"AWS does not answer: {error}") from error
     root = _parse_xml(answer.body)
     if answer.status == 200 and root is not None:
         return root
@@ -196,8 +200,8 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
     is_throttled = "Throttl" in code or code == "RequestLimitExceeded"  # the second is EC2's
     if answer.status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
         message = f"AWS answers {action} with status {answer.status}"
-        raise AWSAway(message, is_throttled=is_throttled, status=answer.status)
-    raise AWSRefused(action, code, "" if root is None else _extract_error_message(code, root))
+        raise AWSUnavailable(message, is_throttled=is_throttled, status=answer.status)
+    raise AWSErrorResponse(action, code, "" if root is None else _extract_error_message(code, root))
 
 
 def _extract_error_message(code: str, root: ET.Element) -> str:
@@ -212,3 +216,13 @@ def _parse_xml(body: bytes) -> ET.Element | None:
         return None if "<!" in text else ET.fromstring(text)  # noqa: S314 - see above
     except (UnicodeError, ET.ParseError):
         return None
+
+
+# Released names.
+AWSAway = AWSUnavailable
+AWSRefused = AWSErrorResponse
+place_of = resolve_endpoint
+temporary_keys = parse_temporary_credentials
+keys_of_node = load_node_credentials
+describe_refusal = describe_aws_error
+ENTERPRISE_ANSWER = ENTERPRISE_RESPONSE

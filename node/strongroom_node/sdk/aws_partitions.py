@@ -32,14 +32,14 @@ _OTHERS: Final = {
 _STS: Final = re.compile(rf"sts(-fips)?\.(?P<region>{REGION})\.(?P<domain>[a-z0-9.-]+)")
 
 
-def partition_named(name: str) -> Partition:
+def get_partition(name: str) -> Partition:
     """Return the partition with this name, as used in ARNs. Defaults to the commercial partition."""
     return _OTHERS.get(name, _COMMERCIAL)
 
 
-def address_of(service: str, region: str) -> str:
+def build_service_host(service: str, region: str) -> str:
     """Return the host name of a service in a region."""
-    return f"{service}.{region}.{partition_of(region).domain}"
+    return f"{service}.{region}.{find_region_partition(region).domain}"
 
 
 def is_sts(host: str) -> bool:
@@ -47,9 +47,15 @@ def is_sts(host: str) -> bool:
     found = _STS.fullmatch(host)
     if found is None:
         return host in {"sts.amazonaws.com", "sts-fips.amazonaws.com"}
-    return found["domain"] == partition_of(found["region"]).domain
+    return found["domain"] == find_region_partition(found["region"]).domain
 
 
-def partition_of(region: str) -> Partition:
+def find_region_partition(region: str) -> Partition:
     """Return the partition that contains a region."""
     return next((one for one in _OTHERS.values() if region.startswith(one.regions)), _COMMERCIAL)
+
+
+# Released names.
+partition_named = get_partition
+address_of = build_service_host
+partition_of = find_region_partition

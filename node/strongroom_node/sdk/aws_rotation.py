@@ -13,7 +13,7 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.sdk.aws import MISSING, AWSRefused, describe_refusal, list_members
+from strongroom_node.sdk.aws import MISSING, AWSErrorResponse, describe_aws_error, list_members
 from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, Unavailable
@@ -53,7 +53,7 @@ class RootKeyEngine(Engine, ABC):
 
     @abstractmethod
     async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
-        """Call the configured endpoint of IAM or STS with a key. Raises AWSRefused if AWS rejects the call."""
+        """Call the configured endpoint of IAM or STS with a key. Raises AWSErrorResponse if AWS rejects the call."""
 
     async def wait_for_key(self, keys: AWSKeys, *calls: tuple[str, str]) -> bool:
         """Wait some seconds until AWS accepts a new key for each service and action, and return whether it does."""
@@ -61,18 +61,18 @@ class RootKeyEngine(Engine, ABC):
             try:
                 for service, action in calls:
                     await self.call_with_key(keys, service, action)
-            except AWSRefused:
+            except AWSErrorResponse:
                 await asyncio.sleep(KEY_POLL_SECONDS)
             else:
                 return True
         return False
 
 
-class NotYet(Unavailable):
+class KeyNotPropagated(Unavailable):
     """AWS does not accept the new key yet."""
 
 
-class Change(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class KeyRotation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The old and new keys of a rotation in progress, and their IAM user."""
 
     user: str
@@ -85,7 +85,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Change {self.old_access_key} to {self.access_key}>"
 
 
-CHANGE: Final = Records("root-rotation", Change)
+CHANGE: Final = Records("root-rotation", KeyRotation)
 
 
 async def _rotate_root(engine: RootKeyEngine, _request: Request) -> Response | None:
@@ -100,12 +100,12 @@ async def _rotate_root(engine: RootKeyEngine, _request: Request) -> Response | N
         answer = Response(data={"access_key": change.access_key})
         try:
             await _finish_rotation(engine)
-        except NotYet:
+        except KeyNotPropagated:
             answer.warn("AWS does not know the new key yet; it replaces the old one as soon as AWS does")
         return answer
 
 
-async def _start_rotation(engine: RootKeyEngine) -> Change:
+async def _start_rotation(engine: RootKeyEngine) -> KeyRotation:
     """Create a new access key and store the pending rotation. Raises BadRequest if no key can be created."""
     root, path = engine.root_key, engine.root_records.folder
     if not root.access_key:
@@ -122,10 +122,10 @@ async def _start_rotation(engine: RootKeyEngine) -> Change:
             )
         await engine.system.require_active()
         made = await engine.call_with_key(root, "iam", "CreateAccessKey", UserName=user)
-    except AWSRefused as error:
-        raise BadRequest(describe_refusal(error)) from None
+    except AWSErrorResponse as error:
+        raise BadRequest(describe_aws_error(error)) from None
     access_key, secret_key = (made.findtext(f".//{{*}}{name}", "") for name in ("AccessKeyId", "SecretAccessKey"))
-    change = Change(user=user, old_access_key=root.access_key, access_key=access_key, secret_key=secret_key)
+    change = KeyRotation(user=user, old_access_key=root.access_key, access_key=access_key, secret_key=secret_key)
     with engine.view.transaction() as tx:
         CHANGE.put(tx, "", None, change)
         engine.system.schedule(tx, TASK.name, "root", engine.system.now() + TASK_SECONDS)
@@ -139,14 +139,14 @@ async def _list_access_keys(engine: RootKeyEngine, user: str) -> list[str]:
 
 
 async def _finish_rotation(engine: RootKeyEngine) -> None:
-    """Resume the pending rotation, if any, from the step it has reached. Raises NotYet."""
+    """Resume the pending rotation, if any, from the step it has reached. Raises KeyNotPropagated."""
     change = CHANGE.get(engine.view)
     if change is None:
         return
     new_key = AWSKeys(change.access_key, change.secret_key)
     if engine.root_key.access_key == change.old_access_key:
         if not await engine.wait_for_key(new_key, ("iam", "GetUser"), ("sts", "GetCallerIdentity")):
-            raise NotYet("AWS does not know the new key yet")
+            raise KeyNotPropagated("AWS does not know the new key yet")
         await _activate_new_key(engine, change)
     # If an operator has configured another key in the meantime, the new key is the one to delete.
     is_used = engine.root_key.access_key == change.access_key
@@ -154,13 +154,13 @@ async def _finish_rotation(engine: RootKeyEngine) -> None:
     await engine.system.require_active()
     try:
         await engine.call_with_key(new_key, "iam", "DeleteAccessKey", UserName=change.user, AccessKeyId=unneeded)
-    except AWSRefused as error:
+    except AWSErrorResponse as error:
         if is_used and error.code != MISSING:
             raise
     await _clear_rotation(engine, change)
 
 
-async def _clear_rotation(engine: RootKeyEngine, change: Change) -> None:
+async def _clear_rotation(engine: RootKeyEngine, change: KeyRotation) -> None:
     with engine.view.transaction() as tx:
         if CHANGE.get(tx) == change:
             CHANGE.put(tx, "", change, None)
@@ -168,7 +168,7 @@ async def _clear_rotation(engine: RootKeyEngine, change: Change) -> None:
     await tx.commit()
 
 
-async def _activate_new_key(engine: RootKeyEngine, change: Change) -> None:
+async def _activate_new_key(engine: RootKeyEngine, change: KeyRotation) -> None:
     """Write the new key to the configuration, unless an operator has configured another one."""
     with engine.view.transaction() as tx:
         before = engine.root_records.get(tx)
@@ -183,7 +183,7 @@ async def _resume_rotation(engine: RootKeyEngine, _name: str) -> None:
     async with engine.rotating_root:
         try:
             await _finish_rotation(engine)
-        except NotYet:
+        except KeyNotPropagated:
             change = CHANGE.get(engine.view)
             if change is None or change.access_key in await _list_access_keys(engine, change.user):
                 raise
@@ -200,3 +200,8 @@ PATHS = (
         help="Replace the configured access key with one that only this cluster knows.",
     ),
 )
+
+
+# Released names.
+NotYet = KeyNotPropagated
+Change = KeyRotation

@@ -44,12 +44,12 @@ class Block(NamedTuple):
         return f"<Block {self.label}>"
 
 
-def pem(label: str, der: bytes) -> str:
+def encode_pem(label: str, der: bytes) -> str:
     """Encode DER as PEM (RFC 7468), without a trailing newline."""
     return f"-----BEGIN {label}-----\n{pybase64.b64encode_as_string(der, wrapcol=64)}\n-----END {label}-----"
 
 
-def pem_blocks(text: str) -> list[Block]:
+def parse_pem_blocks(text: str) -> list[Block]:
     """Return the blocks of a PEM string, ignoring text between them. Raises ValueError for a malformed block."""
     blocks = []
     for found in _BLOCK.finditer(text):
@@ -62,7 +62,7 @@ def pem_blocks(text: str) -> list[Block]:
     return blocks
 
 
-def readable(certificate: x509.Certificate) -> x509.Certificate:
+def ensure_parsed(certificate: x509.Certificate) -> x509.Certificate:
     """Force the lazy parsing of a certificate's names and extensions, and return it. Raises UNREADABLE."""
     _ = certificate.subject, certificate.issuer, certificate.extensions
     return certificate
@@ -71,14 +71,14 @@ def readable(certificate: x509.Certificate) -> x509.Certificate:
 def read_certificates(text: str) -> tuple[x509.Certificate, ...]:
     """Parse the certificates in a PEM string. Raises ValueError if there is none, or if one is malformed."""
     try:
-        return tuple(readable(each) for each in x509.load_pem_x509_certificates(text.encode("ascii", "replace")))
+        return tuple(ensure_parsed(each) for each in x509.load_pem_x509_certificates(text.encode("ascii", "replace")))
     except UNREADABLE as error:
         raise ValueError("no certificate in PEM that can be read") from error
 
 
 def check_pem_keys(text: str) -> None:
     """Raise ValueError if untrusted PEM is malformed, or has a key that is expensive to load; see `keys.py`."""
-    for block in pem_blocks(text):
+    for block in parse_pem_blocks(text):
         check_key_algorithm(block.der)
 
 
@@ -106,7 +106,7 @@ def read_public_key(text: str) -> PublicKeyTypes:
         raise ValueError("no key in PEM that can be read") from error
 
 
-def is_authority(certificate: x509.Certificate) -> bool:
+def is_ca_certificate(certificate: x509.Certificate) -> bool:
     """Return whether the certificate is a CA certificate."""
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
@@ -114,7 +114,7 @@ def is_authority(certificate: x509.Certificate) -> bool:
         return False
 
 
-def der_of(certificate: x509.Certificate | x509.CertificateSigningRequest) -> bytes:
+def encode_der(certificate: x509.Certificate | x509.CertificateSigningRequest) -> bytes:
     """Return the DER encoding of a certificate or CSR."""
     return certificate.public_bytes(Encoding.DER)
 
@@ -170,3 +170,11 @@ def _normalize_lines(content: bytes) -> bytes:
 
 def _refuse_password() -> str:
     raise ValueError("the key is encrypted; a server cannot ask for its password")
+
+
+# Released names.
+readable = ensure_parsed
+is_authority = is_ca_certificate
+der_of = encode_der
+pem = encode_pem
+pem_blocks = parse_pem_blocks

@@ -24,7 +24,7 @@ _ZONE: Final = re.compile(r"%[^/]*")
 _Network = IPv4Network | IPv6Network
 
 
-def address_in(address: str, cidrs: Iterable[str]) -> bool:
+def is_address_allowed(address: str, cidrs: Iterable[str]) -> bool:
     """Return whether the address is in one of the networks. An empty list allows every address.
 
     An IPv4-mapped IPv6 address (`::ffff:10.0.0.1`) counts as IPv4. An address that cannot be parsed, such as that of a
@@ -89,3 +89,7 @@ def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
     if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
         return address.ipv4_mapped
     return address
+
+
+# Released names.
+address_in = is_address_allowed

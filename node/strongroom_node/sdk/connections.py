@@ -1,7 +1,7 @@
 """Health and metrics of the external systems that engines use, as reported by `GET sys/connections`.
 
     connection = engine.system.connection("pg")     # named as in `intend` and `schedule`; "" if the mount has only one
-    connection.require()                            # first step of a client request: raises SystemAway immediately
+    connection.require()                            # first step of a client request: fails fast
                                                     # while the system is unreachable
     with connection.waiting():                      # around queueing; raises Unavailable if the queue is full
         await turn.acquire()
@@ -10,8 +10,8 @@
             await session.execute(statement)
 
 The outcome of the `asking` block sets the system's health. OSError (including ConnectionError and TimeoutError) and
-SystemAway mean that it is unreachable. The caller gets a SystemAway with the system's name and the reason; an engine
-raises it with the reason alone. SystemRefused means that the system rejects the engine itself, for example its
+SystemUnreachable mean that it is unreachable. The caller's error has the system's name and the reason; an engine gives
+the reason alone. SystemRejected means that the system rejects the engine itself, for example its
 password. Any other outcome counts as a response. Translate driver errors into these exceptions inside `asking`, with a
 message that contains no secret.
 
@@ -31,7 +31,7 @@ class Connection(Protocol):
     """The health of one external system, across all of the engine's connections to it."""
 
     def require(self) -> None:
-        """Raise SystemAway while the system is unreachable. An occasional caller is let through as a probe."""
+        """Raise SystemUnreachable while the system is unreachable. An occasional caller is let through as a probe."""
 
     def waiting(self) -> AbstractContextManager[None]:
         """Count and time a queued request. Raises Unavailable if the queue is full."""

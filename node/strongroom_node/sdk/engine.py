@@ -57,8 +57,8 @@ class SecretType:
     data and deletes the record in the transaction that deletes the lease.
 
     `revoke` receives a request with `secret_data`, and must succeed if there is nothing left to revoke. An exception
-    causes a later retry; `SystemAway` means that the external system is unreachable, and does not count as a failed
-    attempt. `revoke_together` revokes a batch. If it raises, the whole batch fails and each secret is retried alone.
+    causes a later retry; `SystemUnreachable` does not count as a failed attempt.
+    `revoke_together` revokes a batch. If it raises, the whole batch fails and each secret is retried alone.
 
     `renew` returns the new `Secret` in its response; without it, leases cannot be renewed. `prolong` sets the lease's
     expiry, in Unix seconds, in the external system. It runs after `renew` and before the new expiry is stored, and only

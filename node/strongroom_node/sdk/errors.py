@@ -100,7 +100,7 @@ class Unavailable(RequestError):
     """This node cannot serve the request now; a retry, here or on another node, may succeed."""
 
 
-class SystemAway(Unavailable):
+class SystemUnreachable(Unavailable):
     """An external system in which an engine creates secrets is unreachable or does not respond.
 
     A revocation that raises this does not count as a failed attempt: it waits until the system is reachable.
@@ -126,5 +126,10 @@ class Internal(RequestError):
     """An internal error whose message is safe to return to the caller."""
 
 
-class SystemRefused(Internal):
+class SystemRejected(Internal):
     """An external system rejects the engine's configuration, such as its password."""
+
+
+# Released names.
+SystemAway = SystemUnreachable
+SystemRefused = SystemRejected

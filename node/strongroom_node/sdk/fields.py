@@ -11,7 +11,7 @@ import msgspec
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.sizes import parse_size
-from strongroom_node.sdk.spelling import folded
+from strongroom_node.sdk.spelling import fold_name
 
 LENGTH_MAX: Final = 1 << 20
 """Default limit of a field, in characters. The store holds no larger record."""
@@ -103,7 +103,7 @@ class Name(Text):
     """A case-insensitive name: `App` is read as `app`."""
 
     __slots__ = ()
-    fold = staticmethod(folded)
+    fold = staticmethod(fold_name)
 
     def coerce(self, value: Any) -> Any:
         """Return the name in lower case."""
@@ -114,10 +114,10 @@ class WrittenName(Text):
     """A case-insensitive name whose original case is preserved for display."""
 
     __slots__ = ()
-    fold = staticmethod(folded)
+    fold = staticmethod(fold_name)
 
 
-class Place(Text):
+class MountPath(Text):
     """A mount path, with an optional trailing slash."""
 
     __slots__ = ()
@@ -402,3 +402,7 @@ def coerce_fields(
         except FieldInvalid as error:
             raise BadRequest(f'Field validation failed: error converting input for field "{name}": {error}') from error
     return found
+
+
+# Released names.
+Place = MountPath

@@ -8,7 +8,7 @@ from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.path import Path, PathTable
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 _OPERATIONS = (
     Operation.READ,
@@ -28,7 +28,7 @@ def path_help(kind: EngineType, table: PathTable, request: Request) -> Response:
         text = _format_path_help(request, request.declaration)
     else:
         text = _format_engine_help(kind, table)
-    return Response(raw=Answer(200, msgspec.json.encode({"help": text, "see_also": None})))
+    return Response(raw=EncodedResponse(200, msgspec.json.encode({"help": text, "see_also": None})))
 
 
 def _format_path_help(request: Request, path: Path) -> str:

@@ -26,14 +26,14 @@ def is_name(name: str) -> bool:
     return len(name) <= NAME_CHARACTERS_MAX and _NAME.fullmatch(name) is not None
 
 
-def checked_name(name: str) -> str:
+def validate_name(name: str) -> str:
     """Return the name, or raise UnsupportedPath if it is invalid, so that no name can escape its storage prefix."""
     if not is_name(name):
         raise UnsupportedPath
     return name
 
 
-def without_accents(text: str) -> str:
+def strip_accents(text: str) -> str:
     """Strip accents, as Active Directory does to compare names: `josé` equals `jose` (MS-ADTS, section 6.5)."""
     if text.isascii():
         return text
@@ -59,7 +59,7 @@ def list_equivalent_spellings(username: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys((lower_case(username), *spellings)))
 
 
-def former_spellings(username: str) -> tuple[str, ...]:
+def list_legacy_spellings(username: str) -> tuple[str, ...]:
     """Return the spellings under which identity may have stored a name typed in capitals or with the other sigma.
 
     Identity uses plain lowercasing, which gives a sigma at the end of a word its final form.
@@ -67,7 +67,7 @@ def former_spellings(username: str) -> tuple[str, ...]:
     return tuple(each for each in (username, username.upper()) if lower_case(each) == lower_case(username))
 
 
-def kept_spellings(key: str, next_after: Callable[[str], list[str]]) -> list[str]:
+def list_stored_spellings(key: str, next_after: Callable[[str], list[str]]) -> list[str]:
     """Return a percent-encoded lowercase name, followed by its sigma variants that may be stored.
 
     Any sigma may differ: `lower` turns capitals into `νικοσ.παππας`. `next_after` lists the next stored key, so that
@@ -90,3 +90,10 @@ def is_plain(username: str) -> bool:
     if not (0 < len(username) <= NAME_CHARACTERS_MAX and username.isprintable()) or _PASSED_OVER.search(username):
         return False
     return " ".join(username.split()) == unicodedata.normalize("NFKC", username)
+
+
+# Released names.
+checked_name = validate_name
+without_accents = strip_accents
+former_spellings = list_legacy_spellings
+kept_spellings = list_stored_spellings

@@ -11,7 +11,7 @@ from strongroom_node.sdk.spelling import Spelling
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
 
 
-class Named(NamedTuple):
+class NamedPath(NamedTuple):
     """A declared path, the field that holds such a name, and the path segments that contain it."""
 
     path: Path
@@ -27,17 +27,22 @@ class Named(NamedTuple):
         return _PLACEHOLDER.sub(lambda found: captured[found[1]], self.path.pattern)
 
 
-def names_of(paths: Iterable[Path]) -> dict[int, Named]:
+def index_named_paths(paths: Iterable[Path]) -> dict[int, NamedPath]:
     """Return the paths that contain such a name, keyed by `id(path)` for a fast lookup on every request."""
     return {id(path): named for path in paths if (named := _find_name(path)) is not None}
 
 
-def _find_name(path: Path) -> Named | None:
+def _find_name(path: Path) -> NamedPath | None:
     for found in _PLACEHOLDER.finditer(path.pattern):
         declared = path.fields.get(found[1])
         if declared is None or (declared.fold is Field.fold and not declared.has_slash):
             continue
         first = path.pattern.count("/", 0, found.start())
         fold = None if declared.fold is Field.fold else declared.fold
-        return Named(path, found[1], Spelling(first, None if found[2] else first + 1, fold, declared.has_slash))
+        return NamedPath(path, found[1], Spelling(first, None if found[2] else first + 1, fold, declared.has_slash))
     return None
+
+
+# Released names.
+names_of = index_named_paths
+Named = NamedPath

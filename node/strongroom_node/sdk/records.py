@@ -44,7 +44,7 @@ import msgspec
 
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
-from strongroom_node.sdk.names import checked_name, kept_spellings
+from strongroom_node.sdk.names import list_stored_spellings, validate_name
 from strongroom_node.sdk.path import Handler, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -74,7 +74,7 @@ class Records(Generic[T]):
         kind: type[T] | UnionType,
         *,
         field: str = "name",
-        key: Callable[[str], str] = checked_name,
+        key: Callable[[str], str] = validate_name,
         name_of: Callable[[str], str] | None = None,
         built_in: Mapping[str, T] | None = None,
         on_change: OnChange[T] | None = None,
@@ -140,7 +140,7 @@ class Records(Generic[T]):
         """Return the stored keys that match `key` with either lowercase sigma, `key` first, or else just `key`."""
         if self._name_of is None or "%CF%8" not in key or engine.tells_case:
             return [key]
-        keys = kept_spellings(key, lambda start: source.list_page(self.folder, start, 1))
+        keys = list_stored_spellings(key, lambda start: source.list_page(self.folder, start, 1))
         return [each for each in keys if self.get(source, each) is not None] or [key]
 
     def find(self, engine: Any, request: Request) -> T | None:
@@ -248,8 +248,12 @@ def with_whole_seconds(data: dict[str, Any]) -> dict[str, Any]:
     return {name: int(value) if isinstance(value, float) else value for name, value in data.items()}
 
 
-def updated(record: Struct, request: Request, **changes: Any) -> Struct:
+def apply_request_fields(record: Struct, request: Request, **changes: Any) -> Struct:
     """Return a copy of the record with the request's fields of the same names and `changes` applied."""
     given = {name: value for name, value in request.fields.items() if name in record.__struct_fields__}
     tuples = {name: tuple(value) for name, value in given.items() if isinstance(value, list)}
     return msgspec.structs.replace(record, **{**given, **tuples, **changes})
+
+
+# Released names.
+updated = apply_request_fields

@@ -57,7 +57,7 @@ class Upload(Protocol):
         ...
 
 
-class Unread(Protocol):
+class DeferredBody(Protocol):
     """A request body whose decoding is deferred until the caller is authenticated."""
 
     def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
@@ -112,7 +112,7 @@ class Request(Call):
 
     upload: Upload | None = None
     """Replaces `body` on the few paths that accept a body of any size."""
-    unread: Unread | None = None
+    unread: DeferredBody | None = None
     """The body that has yet to be decoded into `data`; None once `data` is complete."""
 
     mount: "Mount | None" = None
@@ -165,3 +165,7 @@ class Request(Call):
     def has(self, name: str) -> bool:
         """Return whether the caller provided the field."""
         return name in self.fields
+
+
+# Released names.
+Unread = DeferredBody

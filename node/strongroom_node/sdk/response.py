@@ -61,7 +61,7 @@ class WrapInfo:
     wrapped_accessor: str = ""
 
 
-class Pieces(Protocol):
+class ChunkedBody(Protocol):
     """A response body that is produced while it is sent. Iteration raises if the body cannot be completed.
 
     It holds no resources until the first chunk is requested.
@@ -86,14 +86,14 @@ class Stream:
     If the stream fails, the connection is aborted so that the client cannot mistake the body for complete.
     """
 
-    pieces: Pieces
+    pieces: ChunkedBody
     content_type: str = "application/octet-stream"
 
 
 JSON: Final = "application/json"
 
 
-class Answer(msgspec.Struct, frozen=True):
+class EncodedResponse(msgspec.Struct, frozen=True):
     """An encoded HTTP response, which listeners write and nodes relay unchanged.
 
     With `pieces`, `body` is only the first part, and the rest is streamed.
@@ -103,11 +103,13 @@ class Answer(msgspec.Struct, frozen=True):
     body: bytes = b""
     content_type: str = JSON
     headers: Mapping[str, str] | None = None
-    pieces: Pieces | None = None
+    pieces: ChunkedBody | None = None
 
-    def adding(self, headers: Mapping[str, str]) -> "Answer":
+    def adding(self, headers: Mapping[str, str]) -> "EncodedResponse":
         """Return a copy with additional headers. Existing headers take precedence."""
-        return Answer(self.status, self.body, self.content_type, {**headers, **(self.headers or {})}, self.pieces)
+        return EncodedResponse(
+            self.status, self.body, self.content_type, {**headers, **(self.headers or {})}, self.pieces
+        )
 
     def __repr__(self) -> str:
         """Omit the body and the headers."""
@@ -130,7 +132,7 @@ class Response(msgspec.Struct):
     warnings: list[str] = msgspec.field(default_factory=list)
     wrap_info: WrapInfo | None = None
     wrap_ttl: float = 0.0
-    raw: Answer | None = None
+    raw: EncodedResponse | None = None
     """Sent unchanged, outside the envelope. Put its headers in `headers`, which the mount may restrict."""
     stream: Stream | None = None
     headers: dict[str, str] = msgspec.field(default_factory=dict)
@@ -158,15 +160,15 @@ class Response(msgspec.Struct):
 WARNING_HEADER: Final = "X-Strongroom-Warning"
 
 
-def done_with_warning(text: str) -> Response:
+def build_empty_response(text: str) -> Response:
     """Return a 204 with the warning in a header, which our CLI prints. Use it where Vault returns no body."""
     header = {WARNING_HEADER: ascii(text)[1:-1]}  # a header cannot hold arbitrary characters
-    return Response(raw=Answer(204, content_type=""), warnings=[text], headers=header)
+    return Response(raw=EncodedResponse(204, content_type=""), warnings=[text], headers=header)
 
 
 def plain(value: object, status: int = 200, headers: dict[str, str] | None = None) -> Response:
     """Return plain JSON without the envelope, for third-party protocols."""
-    return Response(raw=Answer(status, msgspec.json.encode(value)), headers=headers or {})
+    return Response(raw=EncodedResponse(status, msgspec.json.encode(value)), headers=headers or {})
 
 
 def listing(keys: list[str], key_info: dict[str, Any] | None = None) -> Response | None:
@@ -177,3 +179,9 @@ def listing(keys: list[str], key_info: dict[str, Any] | None = None) -> Response
     if key_info:
         data["key_info"] = key_info
     return Response(data=data)
+
+
+# Released names.
+Pieces = ChunkedBody
+Answer = EncodedResponse
+done_with_warning = build_empty_response

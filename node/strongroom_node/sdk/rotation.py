@@ -96,8 +96,8 @@ def next_step(
     return msgspec.structs.replace(passwords, next="", refusals=0), Step.GIVE_UP
 
 
-class Keeper(Protocol):
-    """The engine's side of a rotation. Any other exception, such as SystemAway, aborts it; the next one resumes."""
+class RotationTarget(Protocol):
+    """The engine's side of a rotation. An undeclared exception aborts the rotation, and the next one resumes it."""
 
     def make_password(self) -> str:
         """Generate a password according to the account's password policy."""
@@ -112,7 +112,7 @@ class Keeper(Protocol):
         """Verify the password by logging in. Raises PasswordRefused."""
 
 
-async def rotate(passwords: Passwords, keeper: Keeper, now: Callable[[], float]) -> Passwords:
+async def rotate(passwords: Passwords, keeper: RotationTarget, now: Callable[[], float]) -> Passwords:
     """Start a rotation or resume the pending one, and return the stored record afterwards.
 
     Raises RotationRefused.
@@ -141,3 +141,7 @@ async def rotate(passwords: Passwords, keeper: Keeper, now: Callable[[], float])
         except PasswordRefused:
             is_refused = True
         after, step = next_step(stored, step, now(), is_refused=is_refused, was_set=was_set)
+
+
+# Released names.
+Keeper = RotationTarget

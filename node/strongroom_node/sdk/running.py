@@ -7,7 +7,7 @@ from contextvars import Context
 from typing import Any
 
 
-class Running:
+class BackgroundTasks:
     """A set of named background tasks. The coroutines handle their own errors."""
 
     def __init__(self) -> None:
@@ -46,3 +46,7 @@ class Running:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+
+
+# Released names.
+Running = BackgroundTasks

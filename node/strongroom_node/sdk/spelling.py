@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 
-def folded(text: str) -> str:
+def fold_name(text: str) -> str:
     """Lowercase a name for comparison. Folding a prefix of a name gives a prefix of the folded name."""
     return text.lower().replace("\u03c2", "\u03c3")  # `lower` gives the final sigma only at the end of a word
 
@@ -45,3 +45,7 @@ class Spelling(NamedTuple):
             parts[self.first : self.last] = map(self.fold, parts[self.first : self.last])
         one = "/".join(parts)
         return one + "/" if self.has_slash and not one.endswith(("/", "*")) else one
+
+
+# Released names.
+folded = fold_name

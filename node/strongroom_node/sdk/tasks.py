@@ -16,8 +16,8 @@ Call `await engine.system.require_active()` immediately before changing an exter
 within 10 seconds: the external system must close a session that is idle for 5 seconds, and abort a statement after 5.
 The next active node starts its tasks only after that time, so a stalled node's change cannot follow theirs.
 
-A task that raises is retried with exponential backoff: after 10, 20, 40 seconds and so on, up to an hour. `SystemAway`
-does not count as an attempt.
+A task that raises is retried with exponential backoff: after 10, 20, 40 seconds and so on, up to an hour.
+`SystemUnreachable` does not count as an attempt.
 """
 
 from collections.abc import Awaitable, Callable

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.cidr import address_in, parse_cidrs
+from strongroom_node.sdk.cidr import is_address_allowed, parse_cidrs
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, StringList, Text
 
@@ -91,10 +91,10 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     def allows_address(self, address: str) -> bool:
         """Return whether a caller at this address may log in."""
-        return address_in(address, self.bound_cidrs)
+        return is_address_allowed(address, self.bound_cidrs)
 
 
-class Given(Protocol):
+class ProvidedFields(Protocol):
     """The part of a request that `parse_token_params` reads."""
 
     fields: dict[str, Any]
@@ -104,7 +104,7 @@ class Given(Protocol):
         ...
 
 
-def parse_token_params(request: Given, before: TokenParams | None = None) -> TokenParams:
+def parse_token_params(request: ProvidedFields, before: TokenParams | None = None) -> TokenParams:
     """Apply the request's token fields to the previous parameters. Raises BadRequest."""
     before = before or TokenParams()
     replaced, changes = set(before.replaced), dict[str, Any]()
@@ -159,3 +159,7 @@ def _parse_token_type(name: str) -> str:
 def sanitize_policies(names: Iterable[str]) -> tuple[str, ...]:
     """Return the policy names in lower case, deduplicated and sorted."""
     return tuple(sorted({name.strip().lower() for name in names} - {""}))
+
+
+# Released names.
+Given = ProvidedFields

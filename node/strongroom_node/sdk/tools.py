@@ -63,7 +63,7 @@ async def random(_engine: Engine, request: Request) -> Response:
     return Response(data={"random_bytes": _encode_output(random_bytes(_parse_byte_count(request)), encoding)})
 
 
-async def random_of(engine: Engine, request: Request) -> Response:
+async def generate_random_from_url(engine: Engine, request: Request) -> Response:
     """Generate random bytes for a URL that names either the source or the number of bytes."""
     named = request.fields.pop("source_or_bytes")
     request.fields["source" if named in _SOURCES else "urlbytes"] = named
@@ -110,7 +110,7 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
         Path(
             f"{prefix}random/{{source_or_bytes}}",
             fields={**_RANDOM_FIELDS, "source_or_bytes": Text("The source, or how many bytes.")},
-            update=random_of,
+            update=generate_random_from_url,
             where=Where.ANY,
             help="Generate random bytes.",
         ),
@@ -130,3 +130,7 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
             help="Hash data.",
         ),
     )
+
+
+# Released names.
+random_of = generate_random_from_url

@@ -12,23 +12,23 @@ from urllib.parse import urlsplit
 
 from strongroom_node.sdk.certificates import trust
 from strongroom_node.sdk.loading import load
-from strongroom_node.sdk.web_answer import INSIDE, WebAnswer, WebFailed
+from strongroom_node.sdk.web_answer import INSIDE, WebFailed, WebResponse
 
-__all__ = ["INSIDE", "WebAnswer", "WebFailed", "ask", "base_address", "trusting"]
+__all__ = ["INSIDE", "WebAnswer", "WebFailed", "WebResponse", "create_tls_context", "parse_base_url", "send_request"]
 
-ANSWER_SECONDS_MAX: Final = 10.0
+RESPONSE_TIMEOUT_SECONDS: Final = 10.0
 """The response timeout. A healthy service needs a fraction of it, and a client is waiting."""
 
-ANSWER_BYTES_MAX: Final = 1 << 20
+RESPONSE_BYTES_MAX: Final = 1 << 20
 """The largest response that is read: far above any key set, group list or token review."""
 
-ASKING_MAX: Final = 128
+CONCURRENT_REQUESTS_MAX: Final = 128
 """Maximum in-flight requests to one server. A flood of logins must not exhaust this node's connections."""
 
 _asking: Final[Counter[str]] = Counter()
 
 
-def trusting(pem: str) -> ssl.SSLContext:
+def create_tls_context(pem: str) -> ssl.SSLContext:
     """Create a client TLS context that trusts these CAs, or the system's if `pem` is empty. Raises ValueError.
 
     `ssl.create_default_context` is not used: since Python 3.13 it rejects the certificates of many corporate CAs.
@@ -42,7 +42,7 @@ def trusting(pem: str) -> ssl.SSLContext:
     return context
 
 
-def base_address(url: str) -> str:
+def parse_base_url(url: str) -> str:
     """Validate a configured base URL and return it without a trailing slash. Raises ValueError."""
     parts = urlsplit(url)
     is_plain = not (parts.username is not None or parts.query or parts.fragment)
@@ -51,7 +51,7 @@ def base_address(url: str) -> str:
     return url.rstrip("/")
 
 
-async def ask(
+async def send_request(
     method: str,
     url: str,
     *,
@@ -60,10 +60,10 @@ async def ask(
     body: bytes | None = None,
     tls: ssl.SSLContext | None = None,
     server_name: str | None = None,
-    seconds: float = ANSWER_SECONDS_MAX,
-    bytes_max: int = ANSWER_BYTES_MAX,
+    seconds: float = RESPONSE_TIMEOUT_SECONDS,
+    bytes_max: int = RESPONSE_BYTES_MAX,
     unix_socket: str = "",
-) -> WebAnswer:
+) -> WebResponse:
     """Send one request over a new connection, through the environment's proxy. Redirects are not followed.
 
     If the URL came from a document, pass that document's URL as `named_by`. The URL must then have the same origin, or
@@ -74,7 +74,7 @@ async def ask(
     """
     sent = {"Accept-Encoding": "identity", **(headers or {})}
     server = url.split("/")[2] if "://" in url else ""
-    if _asking[server] >= ASKING_MAX:
+    if _asking[server] >= CONCURRENT_REQUESTS_MAX:
         raise WebFailed("too many questions to this server wait for answers")
     _asking[server] += 1
     try:
@@ -97,3 +97,13 @@ async def ask(
         _asking[server] -= 1
         if not _asking[server]:
             del _asking[server]
+
+
+# Released names.
+WebAnswer = WebResponse
+trusting = create_tls_context
+base_address = parse_base_url
+ask = send_request
+ANSWER_SECONDS_MAX = RESPONSE_TIMEOUT_SECONDS
+ANSWER_BYTES_MAX = RESPONSE_BYTES_MAX
+ASKING_MAX = CONCURRENT_REQUESTS_MAX

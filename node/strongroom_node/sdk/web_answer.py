@@ -13,7 +13,7 @@ class WebFailed(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class WebAnswer:
+class WebResponse:
     """An HTTP response: status, headers (with lowercase names) and body."""
 
     status: int
@@ -44,3 +44,7 @@ def is_public(address: str) -> bool:
         elif any(found in network for network in _TRANSLATED):
             return False
     return found.is_global and not found.is_multicast
+
+
+# Released names.
+WebAnswer = WebResponse

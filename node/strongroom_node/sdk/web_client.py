@@ -14,7 +14,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from yarl import URL
 
 from strongroom_node.sdk.proxies import proxy_for
-from strongroom_node.sdk.web_answer import INSIDE, WebAnswer, WebFailed, is_public
+from strongroom_node.sdk.web_answer import INSIDE, WebFailed, WebResponse, is_public
 
 
 class _PublicNames(AbstractResolver):
@@ -67,8 +67,8 @@ async def exchange(
     seconds: float,
     bytes_max: int,
     unix_socket: str = "",
-) -> WebAnswer:
-    """Send one request and return its response; see `web.ask`. Raises WebFailed."""
+) -> WebResponse:
+    """Send one request and return its response; see `web.send_request`. Raises WebFailed."""
     try:
         proxy = None if unix_socket else proxy_for(url, getproxies_environment())
         async with (
@@ -96,7 +96,7 @@ async def exchange(
                 answer += chunk
                 if len(answer) > bytes_max:
                     raise WebFailed("the answer is too long")
-            return WebAnswer(
+            return WebResponse(
                 response.status, {name.lower(): value for name, value in response.headers.items()}, bytes(answer)
             )
     except TimeoutError:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 from strongroom_node.audit.auditing import new_device
 from strongroom_node.audit.table import Device
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, Place, Text
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -97,7 +97,7 @@ def _describe_anchor(anchor: "Anchor") -> dict[str, Any]:
     }
 
 
-_PATH = {"path": Place("Name of the device.")}
+_PATH = {"path": MountPath("Name of the device.")}
 
 PATHS = (
     Path("audit", read=devices, sudo=True, help="List the audit devices."),

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Place, Text
+from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -56,7 +56,7 @@ PATHS = (
         "auth/{path+}",
         fields={
             **ENABLE_FIELDS,
-            "path": Place("Path of the mount below auth/."),
+            "path": MountPath("Path of the mount below auth/."),
             "token_type": Text("Kind of tokens."),
         },
         read=read_method,

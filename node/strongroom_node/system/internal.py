@@ -9,7 +9,7 @@ from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.system.mounting import describe
 from strongroom_node.system.openapi import document, visible
 
@@ -100,7 +100,7 @@ async def openapi(engine: "SystemEngine", request: Request) -> Response:
     engine.documents[wanted] = known
     if len(engine.documents) > DOCUMENTS_MAX:
         del engine.documents[next(iter(engine.documents))]
-    return Response(raw=Answer(200, known[1]))
+    return Response(raw=EncodedResponse(200, known[1]))
 
 
 PATHS = (

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from strongroom_node.core.mounts import PROTECTED, Mount, mount_path
 from strongroom_node.core.parts import Parts
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Place, Text
+from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -144,7 +144,7 @@ PATHS = (
     ),
     Path(
         "mounts/{path+}",
-        fields={**ENABLE_FIELDS, "path": Place("Path of the mount.")},
+        fields={**ENABLE_FIELDS, "path": MountPath("Path of the mount.")},
         read=read_mount,
         update=enable,
         delete=disable,

@@ -10,7 +10,7 @@ from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.fields import Int
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.telemetry import samples
 from strongroom_node.telemetry.pprof import Profile, as_pprof, as_text
 
@@ -64,7 +64,7 @@ async def index(_engine: "SystemEngine", _request: Request) -> Response:
     """List the available profiles."""
     lines = [f"{name:14}{summary}" for name, (summary, _) in _KINDS.items()]
     text = "\n".join([*lines, "", "Each is a file for `go tool pprof`, or text with ?debug=1.", ""])
-    return Response(raw=Answer(200, text.encode(), "text/plain; charset=utf-8"))
+    return Response(raw=EncodedResponse(200, text.encode(), "text/plain; charset=utf-8"))
 
 
 def _declare_path(name: str) -> Path:
@@ -73,8 +73,10 @@ def _declare_path(name: str) -> Path:
     async def read(_engine: "SystemEngine", request: Request) -> Response:
         profile = await take(request)
         if request.get("debug"):
-            return Response(raw=Answer(200, as_text(profile).encode(errors="replace"), "text/plain; charset=utf-8"))
-        return Response(raw=Answer(200, as_pprof(profile, time.time_ns()), "application/octet-stream"))
+            return Response(
+                raw=EncodedResponse(200, as_text(profile).encode(errors="replace"), "text/plain; charset=utf-8")
+            )
+        return Response(raw=EncodedResponse(200, as_pprof(profile, time.time_ns()), "application/octet-stream"))
 
     fields = {"debug": Int("1 for text.", query=True)}
     if take is _profile_cpu:

@@ -8,7 +8,7 @@ from strongroom_node.quotas.bucket import RateLimit
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Number, StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
@@ -102,7 +102,7 @@ async def read_config(engine: "SystemEngine", _request: Request) -> Response:
 
 async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Update the global quota configuration."""
-    await engine.parts.quotas.configure(updated(engine.parts.quotas.config(), request))
+    await engine.parts.quotas.configure(apply_request_fields(engine.parts.quotas.config(), request))
 
 
 _BY_ADDRESS = "requests are counted by client address; other groupings are a feature of Vault Enterprise."

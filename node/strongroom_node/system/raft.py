@@ -10,7 +10,7 @@ from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, done_with_warning
+from strongroom_node.sdk.response import Response, build_empty_response
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -46,7 +46,7 @@ async def remove_peer(engine: "SystemEngine", request: Request) -> Response | No
     node_id = _parse_server_id(request)
     if await cluster_of(engine).membership.remove(node_id):
         return None
-    return done_with_warning(f'"{node_id[:128]}" is no member of the cluster: nobody was removed')
+    return build_empty_response(f'"{node_id[:128]}" is no member of the cluster: nobody was removed')
 
 
 async def promote(engine: "SystemEngine", request: Request) -> None:

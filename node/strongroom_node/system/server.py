@@ -11,7 +11,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response, plain
+from strongroom_node.sdk.response import EncodedResponse, Response, plain
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.telemetry.log import LEVELS, level_named
 
@@ -88,7 +88,7 @@ async def metrics(engine: "SystemEngine", request: Request) -> Response:
 
 async def in_flight(engine: "SystemEngine", _request: Request) -> Response:
     """List the requests in flight."""
-    return Response(raw=Answer(200, msgspec.json.encode(engine.core.traffic.in_flight())))
+    return Response(raw=EncodedResponse(200, msgspec.json.encode(engine.core.traffic.in_flight())))
 
 
 _NAME = {"name": Text("Name of the logger.")}

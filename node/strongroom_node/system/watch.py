@@ -9,7 +9,7 @@ from strongroom_node.core.parts import Parts
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
-from strongroom_node.sdk.cidr import address_in
+from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.envelope import envelope
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Duration, Map, Text
@@ -82,7 +82,7 @@ def _encode_response(request_id: str, answer: Answer) -> bytes:
 def _poll_paths(parts: Parts, caller: _Caller, known: Known) -> Answer | None:
     """Compute the result from the current state and the token's current permissions."""
     entry = parts.tokens.lookup(caller.token)
-    is_known = entry is not None and (not entry.bound_cidrs or address_in(caller.address, entry.bound_cidrs))
+    is_known = entry is not None and (not entry.bound_cidrs or is_address_allowed(caller.address, entry.bound_cidrs))
     if entry is None or not is_known or (entry.entity_id and not parts.identity.is_active(entry.entity_id)):
         return answer_of(known, dict.fromkeys(known, _DENIED))
     policies = parts.identity.policies_for(entry.entity_id) if entry.entity_id else ()

@@ -8,7 +8,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.sdk.timestamps import format_micros, micros
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ async def wrap(engine: "SystemEngine", request: Request) -> Response:  # noqa: A
 async def unwrap(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the wrapped response as it would originally have been sent."""
     body = await engine.parts.wrapping.unwrap(request, request.get("token", ""))
-    return Response(raw=Answer(200, body)) if body else None
+    return Response(raw=EncodedResponse(200, body)) if body else None
 
 
 async def rewrap(engine: "SystemEngine", request: Request) -> Response:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.telemetry.declared import DECLARED
 from strongroom_node.telemetry.exposition import Family, Point, flat_name, json_summary, prometheus_text
 from strongroom_node.telemetry.processes import process_text
@@ -203,7 +203,7 @@ class Metrics:
             shown.append(Family(name, family.kind, family.help, points))
         return shown
 
-    def render(self, wanted: str, accept: str = "") -> Answer:
+    def render(self, wanted: str, accept: str = "") -> EncodedResponse:
         """Build the `sys/metrics` response: text if `wanted` is `prometheus`, or the JSON summary if it is empty.
 
         `accept` is the Accept header. A scraper that accepts OpenMetrics gets the text without naming a format.
@@ -212,13 +212,13 @@ class Metrics:
             wanted = "prometheus"
         if wanted == "prometheus":
             if not self.settings.prometheus_seconds:
-                return Answer(400, b"prometheus is not enabled", "text/plain")
+                return EncodedResponse(400, b"prometheus is not enabled", "text/plain")
             text = prometheus_text(self.families()) + process_text(self._pids())
-            return Answer(200, text.encode(), PROMETHEUS_TYPE)
+            return EncodedResponse(200, text.encode(), PROMETHEUS_TYPE)
         if wanted:
             shown = json.dumps(wanted[:64])
-            return Answer(400, f"metric response format {shown} unknown".encode(), "text/plain")
-        return Answer(200, json_summary(self.families(), self._now()))
+            return EncodedResponse(400, f"metric response format {shown} unknown".encode(), "text/plain")
+        return EncodedResponse(200, json_summary(self.families(), self._now()))
 
     def _collect_families(self) -> Iterator[Family]:
         yield self._build_summary_family("core.handle_request", self._requests)

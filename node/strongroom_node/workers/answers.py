@@ -19,7 +19,7 @@ from strongroom_node.http.head import Head
 from strongroom_node.http.listener import Listener
 from strongroom_node.http.unread import leave
 from strongroom_node.sdk.errors import RedirectToActive
-from strongroom_node.sdk.response import Answer
+from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.telemetry.log import LEVELS, Log
 from strongroom_node.workers.messages import (
     LOGGED,
@@ -105,7 +105,7 @@ class Answers:
         )
         head = Head(method, "", CIMultiDictProxy(CIMultiDict(headers)), len(body), keeps_alive=True)
         answer = self._listeners[number].responder.describe(head, body, path, query)
-        return encode_answer(answer if isinstance(answer, Answer) else await answer)
+        return encode_answer(answer if isinstance(answer, EncodedResponse) else await answer)
 
     async def _order(self, _process: "Process", _payload: bytes) -> Reply:
         """Return a worker's startup settings, including the root key. Raises BarrierSealed."""

@@ -38,7 +38,7 @@ from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import RedirectToActive
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.system.paths import system_type
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.channel import pair
@@ -154,7 +154,7 @@ class InnerResponder(Responder):
 
     def begin(
         self, head: Head, body: bytes, connection: Connection, upload: Incoming | None = None
-    ) -> Answer | Coroutine[Any, Any, Answer]:
+    ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Start handling a request. Relay the connection to the core process for a path in `PASSED_THROUGH`."""
         if head.target.partition("?")[0] in PASSED_THROUGH:
             if not head.knows_chunks:  # without chunking, a truncated response would look complete
@@ -165,7 +165,7 @@ class InnerResponder(Responder):
             self._look()
         return super().begin(head, body, connection, upload)
 
-    async def _pass_through(self, connection: Connection, arrived: bytes) -> Answer:
+    async def _pass_through(self, connection: Connection, arrived: bytes) -> EncodedResponse:
         ours, theirs = pair(socket.SOCK_STREAM)
         with theirs:
             is_taken = self._give_back(theirs, connection.peer)
@@ -174,7 +174,7 @@ class InnerResponder(Responder):
         else:
             ours.close()
             connection.transport.abort()
-        return Answer(200)  # never sent: the connection was handed over
+        return EncodedResponse(200)  # never sent: the connection was handed over
 
     def describe(
         self,
@@ -185,12 +185,12 @@ class InnerResponder(Responder):
         remote: tuple[str, int] = ("", 0),  # noqa: ARG002  -- relevant only while the node is sealed
         *,
         is_here: bool = True,  # noqa: ARG002  -- as above
-    ) -> Coroutine[Any, Any, Answer]:
+    ) -> Coroutine[Any, Any, EncodedResponse]:
         """Forward a request for a node-local endpoint to the core process."""
         headers = {name: head.headers[name] for name in ("Accept", "Content-Type") if name in head.headers}
         return self._forward_local_request(msgpack.encode((self._number, head.method, headers, path, query, body)))
 
-    async def _forward_local_request(self, asked: bytes) -> Answer:
+    async def _forward_local_request(self, asked: bytes) -> EncodedResponse:
         try:
             return await self._gateway.send(TELL, asked)
         except Exception as error:  # noqa: BLE001 -- the HTTP edge: every error becomes a response

@@ -12,7 +12,7 @@ from strongroom_node.audit.entry import EntryMaker, Style
 from strongroom_node.audit.hashing import Hasher
 from strongroom_node.sdk.mount import Mount, MountConfig
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Answer, Auth, Response, Secret, WrapInfo
+from strongroom_node.sdk.response import Auth, EncodedResponse, Response, Secret, WrapInfo
 from strongroom_node.sdk.token import TokenEntry
 
 TOKEN, ACCESSOR, TIME = "hvs.CAESIsecret", "acc8aSecret", "2026-01-02T03:04:05.25Z"
@@ -178,7 +178,7 @@ def test_no_secret_is_in_any_entry(sent, answered):
     headers = {"x-who": {"hmac": True}}
     request = asked(Operation.UPDATE, {"x": sent}, headers={"X-Who": "hide-header", "Other": "hide-other"})
     text = json.dumps(
-        entries(request, response, headers=headers) + entries(asked(), Response(raw=Answer(200, b"hide-body")))
+        entries(request, response, headers=headers) + entries(asked(), Response(raw=EncodedResponse(200, b"hide-body")))
     )
     assert "hide-" not in text
     assert TOKEN not in text

@@ -11,7 +11,7 @@ from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.running import Running
+from strongroom_node.sdk.running import BackgroundTasks
 
 
 class Holding(Engine):
@@ -110,7 +110,7 @@ async def test_an_engine_that_hangs_or_fails_holds_up_no_other(monkeypatch):
         async def close(self):
             closed.append(self)
 
-    closing = Running()
+    closing = BackgroundTasks()
     with capture_logs() as logs:
         for engine in (Hangs(), Fails(), Closes()):
             close(engine, f"{type(engine).__name__}/", closing)

@@ -5,7 +5,7 @@ import pytest
 from support.mounted import Clock, a_mount
 
 from strongroom_node.core.connections import TRY_SECONDS, WAITING_MAX, Connections
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused, Unavailable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.telemetry.metrics import Metrics
 
 
@@ -31,7 +31,7 @@ def ask(system, error=None):
 
 
 def outage(system, error):
-    with pytest.raises(SystemAway) as raised:
+    with pytest.raises(SystemUnreachable) as raised:
         ask(system, error)
     return str(raised.value)
 
@@ -41,7 +41,7 @@ def outage(system, error):
     [
         (ConnectionRefusedError(111, "Connect call failed ('10.0.0.1', 5432)"), "connection refused"),
         (TimeoutError(), "no answer in time"),
-        (SystemAway("it is starting up"), "it is starting up"),
+        (SystemUnreachable("it is starting up"), "it is starting up"),
         (ssl.SSLCertVerificationError(1, "certificate verify failed"), "certificate verify failed"),
         (OSError("no route"), "no route"),
     ],
@@ -56,11 +56,11 @@ def test_while_a_system_is_away_requests_are_refused_at_once_and_one_tries(syste
     outage(system, ConnectionResetError())
     outage(system, TimeoutError())
     assert system.next_try == clock() + 2
-    with pytest.raises(SystemAway, match=r'"pg" cannot be reached \(no answer in time\), next try in 2 s'):
+    with pytest.raises(SystemUnreachable, match=r'"pg" cannot be reached \(no answer in time\), next try in 2 s'):
         system.require()
     clock.advance(2)
     system.require()
-    with pytest.raises(SystemAway):
+    with pytest.raises(SystemUnreachable):
         system.require()
     clock.advance(TRY_SECONDS)  # whoever tried may have gone
     system.require()
@@ -73,8 +73,8 @@ def test_a_refusal_of_a_statement_is_an_answer_and_one_of_the_engine_is_not_fine
     with pytest.raises(BadRequest):
         ask(system, BadRequest("no such role"))
     assert system.state == "ok"
-    with pytest.raises(SystemRefused):
-        ask(system, SystemRefused("password authentication failed"))
+    with pytest.raises(SystemRejected):
+        ask(system, SystemRejected("password authentication failed"))
     assert (system.state, system.error) == ("refused", "password authentication failed")
     system.require()
 

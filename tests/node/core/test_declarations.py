@@ -10,7 +10,7 @@ from support.node import running_node
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 ROOT = "X-Vault-Token: root"
 
@@ -20,7 +20,7 @@ async def read(_engine, request):
 
 
 async def nonce(_engine, _request):
-    return Response(raw=Answer(200, content_type=""), headers={"Replay-Nonce": "n"})
+    return Response(raw=EncodedResponse(200, content_type=""), headers={"Replay-Nonce": "n"})
 
 
 async def take(_engine, request):

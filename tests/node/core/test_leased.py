@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
-from strongroom_node.sdk.errors import BadRequest, SystemAway
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.tasks import TaskType
@@ -83,7 +83,7 @@ async def test_a_task_waits_while_its_mount_is_disabled_or_moved(node, rotating)
     mount = mounts.get("db/")
     tainted = replace(mount, tainted=True)
     await mounts.replace(mount, tainted)
-    with pytest.raises(SystemAway):
+    with pytest.raises(SystemUnreachable):
         await run_task(mount.accessor, "rotate", "app")
     assert not rotating["rotated"]
     await mounts.replace(tainted, mount)

@@ -15,7 +15,7 @@ from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Answer, Response, Secret
+from strongroom_node.sdk.response import EncodedResponse, Response, Secret
 from strongroom_node.system.internal import DOCUMENTS_MAX
 from strongroom_storage.errors import NotActive
 
@@ -311,7 +311,7 @@ async def test_a_mount_sees_and_sends_the_headers_that_it_may(node):
         return Response(data=seen, headers={"Location": "/x", "Link": "y"})
 
     async def file(engine, request):
-        return Response(raw=Answer(200, b"x", headers={"Location": "/x", "Link": "y"}))
+        return Response(raw=EncodedResponse(200, b"x", headers={"Location": "/x", "Link": "y"}))
 
     paths = (Path("echo", read=echo), Path("file", read=file))
     node.core.parts.plugins.provide(EngineType(name="echo", summary="", make=Engine, paths=paths))
@@ -329,7 +329,7 @@ async def test_a_mount_sees_and_sends_the_headers_that_it_may(node):
     assert answer.data == {"If-Match": "1", "X-Other": "", "Authorization": ""}  # the last one has the caller's token
     assert answer.headers == {"Location": "/x"}
     answer = await node.ask("read", "e/file")
-    assert (answer.headers, answer.raw) == ({"Location": "/x"}, Answer(200, b"x"))
+    assert (answer.headers, answer.raw) == ({"Location": "/x"}, EncodedResponse(200, b"x"))
 
 
 @pytest.fixture

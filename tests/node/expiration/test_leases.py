@@ -6,7 +6,7 @@ from support.token_house import LIMITS, Stretches
 
 from strongroom_node.expiration import intents
 from strongroom_node.expiration.removal import SLICE
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemAway
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.tokens.ttl import Limits
@@ -175,8 +175,8 @@ async def test_a_revocation_that_nobody_finished_is_done_again(house):
 async def test_a_revocation_whose_answer_was_lost_is_done_again(house):
     _, entry = await house.token()
     lease_id = (await house.lease(entry)).secret.lease_id
-    house.failing[lease_id] = SystemAway("the connection was cut")
-    with pytest.raises(SystemAway):
+    house.failing[lease_id] = SystemUnreachable("the connection was cut")
+    with pytest.raises(SystemUnreachable):
         await house.leases.revoke(lease_id)
     del house.failing[lease_id]
     house.clock.pass_(70)

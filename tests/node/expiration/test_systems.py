@@ -10,7 +10,7 @@ from strongroom_node.expiration import queue as queue_module
 from strongroom_node.expiration import removal as removal_module
 from strongroom_node.expiration import systems as systems_module
 from strongroom_node.expiration.lease import Making
-from strongroom_node.sdk.errors import SystemAway
+from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_storage.errors import FrameInvalid
 
 MINUTE = 60.0
@@ -32,7 +32,7 @@ class Outage:
     async def revoke(self, lease):
         self.asked.append(lease.system)
         if lease.system in self.away:
-            raise SystemAway(f"{lease.system} cannot be reached")
+            raise SystemUnreachable(f"{lease.system} cannot be reached")
         self.house.revoked.append(lease.id)
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from strongroom_node.expiration import tasks as tasks_module
 from strongroom_node.expiration.tasks import retry_seconds, task_key
-from strongroom_node.sdk.errors import SystemAway
+from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_node.sdk.tasks import Task
 
 KEY = task_key("fake_1234", "rotate", "app/one")
@@ -62,7 +62,7 @@ async def test_scheduling_again_moves_a_task_and_none_forgets_it(house):
 
 
 async def test_a_failure_is_tried_again_and_an_outage_counts_for_nothing(house):
-    engine = Engine(house, RuntimeError("refused"), RuntimeError("refused"), SystemAway("away"), 1000)
+    engine = Engine(house, RuntimeError("refused"), RuntimeError("refused"), SystemUnreachable("away"), 1000)
     await schedule(house, house.clock() + 1)
     waits = []
     for _ in range(4):

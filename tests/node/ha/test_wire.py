@@ -21,7 +21,7 @@ from strongroom_node.ha.wire import (
 )
 from strongroom_node.http.unread import leave
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Answer
+from strongroom_node.sdk.response import EncodedResponse
 
 PLAIN = st.text(max_size=12)
 LEAVES = st.one_of(st.none(), st.booleans(), st.integers(-(1 << 63), (1 << 64) - 1), st.floats(allow_nan=False), PLAIN)
@@ -205,7 +205,7 @@ def test_a_node_of_the_first_release_is_told_of_ceremonies_as_it_knows_them():
 )
 @settings(max_examples=50)
 def test_an_answer_comes_back_as_it_was(status, body, kind, headers, index) -> None:
-    answer = Answer(status, body, kind, headers or None)
+    answer = EncodedResponse(status, body, kind, headers or None)
     assert decode_answer(encode_answer(answer, index)) == (answer, index)
 
 

@@ -3,7 +3,7 @@
 from strongroom_node.http.answer import DateLine, wire
 from strongroom_node.http.fixed_lines import FixedLines
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.sdk.response import Answer
+from strongroom_node.sdk.response import EncodedResponse
 
 
 def test_the_date_changes_with_the_second():
@@ -20,11 +20,11 @@ def test_the_date_changes_with_the_second():
 
 def test_nobody_else_dates_an_answer():
     date = b"Date: Sun, 06 Nov 1994 08:49:37 GMT\r\n"
-    answer = Answer(200, b"{}", headers={"Date": "yesterday", "date": "tomorrow", "X-One": "1"})
+    answer = EncodedResponse(200, b"{}", headers={"Date": "yesterday", "date": "tomorrow", "X-One": "1"})
     fixed = FixedLines(ListenerSettings(custom_headers={"default": {"DATE": "never"}}))
     for is_head in (False, True):
         made = wire(answer, fixed[200], date, is_head=is_head)
         assert made.lower().count(b"date:") == 1
         assert date in made
         assert b"X-One: 1\r\n" in made
-    assert date in wire(Answer(204), fixed[204], date)
+    assert date in wire(EncodedResponse(204), fixed[204], date)

@@ -10,7 +10,7 @@ from support.node import running_node
 
 from strongroom_node.http import states
 from strongroom_node.http.settings import Timeouts
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 SMALL = {"request_bytes_max": 1000}
 
@@ -344,7 +344,7 @@ async def test_tiny_chunks_leave_others_their_turn():
 
 async def test_a_client_that_does_not_read():
     async def answer(_request):
-        return Response(raw=Answer(200, b"x" * (1 << 20), "text/plain"))
+        return Response(raw=EncodedResponse(200, b"x" * (1 << 20), "text/plain"))
 
     async with edge(FakeCore(answer)) as node:
         client = await node.connect(limit=1)
@@ -363,7 +363,7 @@ async def test_a_client_that_does_not_read():
 
 async def test_a_client_that_reads_late():
     async def answer(_request):
-        return Response(raw=Answer(200, b"x" * (1 << 20), "text/plain"))
+        return Response(raw=EncodedResponse(200, b"x" * (1 << 20), "text/plain"))
 
     async with edge(FakeCore(answer)) as node:
         client = await node.connect(limit=1 << 22)
@@ -410,7 +410,7 @@ async def test_a_client_that_takes_no_last_answer(size):
     """Closing waits until everything is written; not for ever."""
 
     async def answer(_request):
-        return Response(raw=Answer(200, b"x" * size, "text/plain"))
+        return Response(raw=EncodedResponse(200, b"x" * size, "text/plain"))
 
     async with edge(FakeCore(answer)) as node:
         client = await node.connect(limit=1)

@@ -5,7 +5,7 @@ from support.edge import FakeCore, edge, message
 from support.node import running_node
 
 from strongroom_node.sdk import errors as sdk
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage import errors as storage
 
 SMALL = {"request_bytes_max": 1000}
@@ -77,7 +77,7 @@ async def test_errors_with_data_and_headers():
 async def test_answers_cannot_inject_headers():
     async def answer(request):
         if request.path == "type":
-            return Response(raw=Answer(200, b"x", "text/plain\r\nX-Evil: 1"))
+            return Response(raw=EncodedResponse(200, b"x", "text/plain\r\nX-Evil: 1"))
         headers = {
             "X-A": "a\r\nX-Evil: 1",
             "X-B\r\nX-Evil": "1",

@@ -13,7 +13,7 @@ from support.node import running_node
 
 from strongroom_node.http.settings import CORSSettings
 from strongroom_node.sdk import errors as sdk
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 STS = "max-age=31536000; includeSubDomains"
 
@@ -33,7 +33,7 @@ async def test_headers_of_every_answer():
 
 async def test_statuses_without_a_body():
     async def answer(request):
-        return None if request.path == "none" else Response(raw=Answer(304, b"text", "text/plain"))
+        return None if request.path == "none" else Response(raw=EncodedResponse(304, b"text", "text/plain"))
 
     async with edge(FakeCore(answer)) as node:
         client = await node.connect()

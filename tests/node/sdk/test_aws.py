@@ -5,7 +5,7 @@ from support.fake_vault import running_fake
 from support.moto import ANYBODY
 from support.server import free_port
 
-from strongroom_node.sdk.aws import AWS, AWSAway, AWSRefused, temporary_keys
+from strongroom_node.sdk.aws import AWS, AWSErrorResponse, AWSUnavailable, parse_temporary_credentials
 
 ERROR = "<ErrorResponse xmlns='x'><Error><Code>{}</Code><Message>for {}</Message></Error></ErrorResponse>"
 
@@ -23,7 +23,7 @@ async def ask(address, **parameters):
 async def test_an_answer(server):
     keys = "<Credentials><AccessKeyId>A</AccessKeyId><SecretAccessKey>S</SecretAccessKey><SessionToken>T</SessionToken>"
     server.answer("POST", "/", f"<R xmlns='x'>{keys}</Credentials></R>".encode(), 200)
-    made = temporary_keys(await ask(server.address, RoleArn="a&b"))
+    made = parse_temporary_credentials(await ask(server.address, RoleArn="a&b"))
     assert (made.access_key, made.secret_key, made.session_token) == ("A", "S", "T")
     asked = server.asked[-1]
     assert asked.body == b"Action=AssumeRole&Version=2011-06-15&RoleArn=a%26b"
@@ -36,7 +36,7 @@ async def test_an_answer(server):
 )
 async def test_a_refusal_has_its_reason_but_no_signed_request(server, code, reason):
     server.answer("POST", "/", ERROR.format(code, code).encode(), 400)
-    with pytest.raises(AWSRefused, match=f"AWS refuses AssumeRole: {code}") as refused:
+    with pytest.raises(AWSErrorResponse, match=f"AWS refuses AssumeRole: {code}") as refused:
         await ask(server.address)
     assert (refused.value.code, refused.value.reason) == (code, reason)
 
@@ -53,11 +53,11 @@ async def test_a_refusal_has_its_reason_but_no_signed_request(server, code, reas
 )
 async def test_not_now(server, status, body, is_throttled):
     server.answer("POST", "/", body.encode(), status)
-    with pytest.raises(AWSAway) as away:
+    with pytest.raises(AWSUnavailable) as away:
         await ask(server.address)
     assert away.value.is_throttled is is_throttled
 
 
 async def test_nobody_answers():
-    with pytest.raises(AWSAway, match="AWS does not answer: cannot connect"):
+    with pytest.raises(AWSUnavailable, match="AWS does not answer: cannot connect"):
         await ask(f"http://127.0.0.1:{free_port()}")

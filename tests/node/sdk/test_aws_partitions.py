@@ -3,7 +3,7 @@
 import pytest
 from botocore.session import Session
 
-from strongroom_node.sdk.aws_partitions import address_of, is_sts, partition_named
+from strongroom_node.sdk.aws_partitions import build_service_host, get_partition, is_sts
 
 KNOWN = Session()
 PARTITIONS = KNOWN.get_available_partitions()
@@ -11,17 +11,17 @@ PARTITIONS = KNOWN.get_available_partitions()
 
 @pytest.mark.parametrize("name", PARTITIONS)
 def test_every_partition_of_the_sdk(name):
-    partition = partition_named(name)
+    partition = get_partition(name)
 
     def host_of(service):
         made = KNOWN.create_client(service, partition.iam_region, aws_access_key_id="x", aws_secret_access_key="x")
         return made.meta.endpoint_url.removeprefix("https://")
 
     assert partition.iam_host == host_of("iam")
-    assert address_of("ec2", partition.iam_region) == host_of("ec2")
-    assert is_sts(address_of("sts", partition.iam_region))
+    assert build_service_host("ec2", partition.iam_region) == host_of("ec2")
+    assert is_sts(build_service_host("sts", partition.iam_region))
     for region in KNOWN.get_available_regions("ec2", name):
-        assert address_of("ec2", region).endswith(f".{partition.domain}")
+        assert build_service_host("ec2", region).endswith(f".{partition.domain}")
 
 
 @pytest.mark.parametrize(

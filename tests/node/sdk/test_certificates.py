@@ -14,14 +14,14 @@ from strongroom_node.auth.kubernetes.account import read_key
 from strongroom_node.engines.database.plugins.port import TLSFiles
 from strongroom_node.engines.database.plugins.tls import client_context
 from strongroom_node.ha.targets import JoinTarget
-from strongroom_node.sdk.certificates import pem, read_certificates
+from strongroom_node.sdk.certificates import encode_pem, read_certificates
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap.settings import Settings
-from strongroom_node.sdk.web import trusting
+from strongroom_node.sdk.web import create_tls_context
 
 USERS = {
-    "web": trusting,
+    "web": create_tls_context,
     "ldap": lambda pem: Settings(certificate=pem).tls(),
     "database": lambda pem: client_context("verify-full", TLSFiles(authority=pem)),
     "join": lambda pem: JoinTarget("https://127.0.0.1:1", ca_certificate=pem).context(),
@@ -58,7 +58,7 @@ def damaged(damage):
     """A certificate whose fault the library reports with an exception of its own."""
     whole = Authority().issue(extensions=[unknown("2.5.29.99", "x")]).der
     assert whole.count(damage[0]) == 1
-    return pem("CERTIFICATE", whole.replace(*damage))
+    return encode_pem("CERTIFICATE", whole.replace(*damage))
 
 
 @pytest.mark.parametrize("read", [key_of_pem, read_key])

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.sdk.cidr import CIDRS_MAX, address_in, is_within, parse_blocks, parse_cidrs
+from strongroom_node.sdk.cidr import CIDRS_MAX, is_address_allowed, is_within, parse_blocks, parse_cidrs
 from strongroom_node.sdk.errors import BadRequest
 
 
@@ -31,7 +31,7 @@ from strongroom_node.sdk.errors import BadRequest
     ],
 )
 def test_address_in(address, cidrs, allowed):
-    assert address_in(address, cidrs) is allowed
+    assert is_address_allowed(address, cidrs) is allowed
 
 
 def test_cidrs_have_one_spelling():
@@ -51,22 +51,22 @@ def test_nonsense_is_no_address(text):
 def test_an_address_is_within_its_own_block(address, bits):
     bits = min(bits, address.max_prefixlen)
     blocks = parse_cidrs([f"{address}/{bits}"])
-    assert address_in(str(address), blocks)
+    assert is_address_allowed(str(address), blocks)
     other = ipaddress.ip_address(int(address) ^ 1 << address.max_prefixlen - 1)
-    assert address_in(str(other), blocks) == (bits == 0)
+    assert is_address_allowed(str(other), blocks) == (bits == 0)
 
 
 def test_a_mapped_address_is_the_address():
-    assert address_in("::ffff:10.1.2.3", ("10.0.0.0/8",))
-    assert not address_in("::ffff:11.1.2.3", ("10.0.0.0/8",))
+    assert is_address_allowed("::ffff:10.1.2.3", ("10.0.0.0/8",))
+    assert not is_address_allowed("::ffff:11.1.2.3", ("10.0.0.0/8",))
     assert parse_cidrs(["::ffff:10.0.0.0/104", "::ffff:10.1.2.3"]) == ("10.0.0.0/8", "10.1.2.3")
     for nothing in ("", "@", "/run/socket", "10.1.2.3:80"):
-        assert not address_in(nothing, ("0.0.0.0/0", "::/0"))
+        assert not is_address_allowed(nothing, ("0.0.0.0/0", "::/0"))
 
 
 def test_a_zone_is_dropped_as_it_is_for_callers():
     assert parse_cidrs(["fe80::1%eth0", "fe80::1%eth0/64"]) == ("fe80::1", "fe80::1/64")
-    assert address_in("fe80::1%eth1", parse_cidrs(["fe80::1%eth0"]))
+    assert is_address_allowed("fe80::1%eth1", parse_cidrs(["fe80::1%eth0"]))
 
 
 def test_the_number_of_blocks_is_bounded():

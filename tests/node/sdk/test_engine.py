@@ -6,7 +6,7 @@ from support.example_engine import ENGINE
 from support.fake_accounts import KEY, FakeAccounts
 from support.node import running_node
 
-from strongroom_node.sdk.errors import BadRequest, SystemAway
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ async def test_refusals_name_their_cause(node):
 async def test_the_engine_connects_again_after_an_outage(node, server):
     await node.ask("read", "accounts/creds/dev")
     await server.close()
-    assert isinstance(await node.refusal("read", "accounts/creds/dev"), SystemAway)
+    assert isinstance(await node.refusal("read", "accounts/creds/dev"), SystemUnreachable)
     await server.open()
     node.time += 1  # it is not tried at once
     await node.ask("read", "accounts/creds/dev")
@@ -62,7 +62,7 @@ async def test_a_late_answer_is_not_taken_for_the_next(node, server, monkeypatch
     server.may_answer.clear()
     with monkeypatch.context() as patched:
         patched.setattr(example_engine, "ANSWER_SECONDS", 0.1)
-        assert isinstance(await node.refusal("read", "accounts/creds/other"), SystemAway)
+        assert isinstance(await node.refusal("read", "accounts/creds/other"), SystemUnreachable)
     server.may_answer.set()
     node.time += 1
     made = await node.ask("read", "accounts/creds/dev")

@@ -9,7 +9,13 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support import keys
 from support.certificates import Authority
 
-from strongroom_node.sdk.certificates import load_certificate, load_public_key, pem, pem_blocks, read_public_key
+from strongroom_node.sdk.certificates import (
+    encode_pem,
+    load_certificate,
+    load_public_key,
+    parse_pem_blocks,
+    read_public_key,
+)
 from strongroom_node.sdk.keys import PRIVATE_KEY_BYTES_MAX, load_private_key, load_subject_key, validate_private_key
 
 
@@ -29,11 +35,11 @@ def test_an_expensive_private_key_is_rejected_before_it_is_loaded(der, reason):
 
 def test_an_expensive_public_key_is_rejected_before_it_is_loaded():
     with pytest.raises(ValueError, match="Diffie-Hellman keys are not supported"):
-        load_public_key(pem("PUBLIC KEY", keys.DH_PUBLIC))
+        load_public_key(encode_pem("PUBLIC KEY", keys.DH_PUBLIC))
     certificate = keys.replace_key(Authority().certificate, keys.DH_PUBLIC)
     with pytest.raises(ValueError, match=r"unknown key type 1\.2\.840\.113549\.1\.3\.1"):
         load_subject_key(x509.load_der_x509_certificate(certificate))
-    for text in (pem("PUBLIC KEY", keys.DH_PUBLIC), pem("CERTIFICATE", certificate)):
+    for text in (encode_pem("PUBLIC KEY", keys.DH_PUBLIC), encode_pem("CERTIFICATE", certificate)):
         with pytest.raises(ValueError, match="no key in PEM") as raised:
             read_public_key(text)
         assert "support" in str(raised.value.__cause__)
@@ -41,7 +47,9 @@ def test_an_expensive_public_key_is_rejected_before_it_is_loaded():
 
 def test_an_expensive_tls_client_key_never_reaches_openssl():
     with pytest.raises(ValueError, match="no certificate with its key") as raised:
-        load_certificate(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), Authority().pem, pem("PRIVATE KEY", keys.DSA_PRIVATE))
+        load_certificate(
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), Authority().pem, encode_pem("PRIVATE KEY", keys.DSA_PRIVATE)
+        )
     assert "DSA private keys" in str(raised.value.__context__)
 
 
@@ -65,7 +73,7 @@ def test_a_public_key_in_lax_pem_is_loaded_and_checked(variant):
     text = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
     assert read_public_key(LAX_PEM[variant](text)) == key
     with pytest.raises(ValueError, match="Diffie-Hellman keys are not supported"):
-        load_public_key(LAX_PEM[variant](pem("PUBLIC KEY", keys.DH_PUBLIC)))
+        load_public_key(LAX_PEM[variant](encode_pem("PUBLIC KEY", keys.DH_PUBLIC)))
 
 
 def test_a_public_key_may_be_in_pkcs1():
@@ -74,4 +82,4 @@ def test_a_public_key_may_be_in_pkcs1():
 
 
 def test_a_pem_block_needs_no_line_breaks():
-    assert pem_blocks(pem("PRIVATE KEY", b"key").replace("\n", "")) == [("PRIVATE KEY", b"key")]
+    assert parse_pem_blocks(encode_pem("PRIVATE KEY", b"key").replace("\n", "")) == [("PRIVATE KEY", b"key")]

@@ -1,12 +1,12 @@
 import pytest
 
 from strongroom_node.sdk.errors import UnsupportedPath
-from strongroom_node.sdk.names import NAME_CHARACTERS_MAX, checked_name, is_plain
+from strongroom_node.sdk.names import NAME_CHARACTERS_MAX, is_plain, validate_name
 
 
 @pytest.mark.parametrize("name", ["a", "_", "team-a.1", "A", "a" * NAME_CHARACTERS_MAX])
 def test_names(name):
-    assert checked_name(name) == name
+    assert validate_name(name) == name
 
 
 @pytest.mark.parametrize(
@@ -14,7 +14,7 @@ def test_names(name):
 )
 def test_what_could_climb_or_stand_for_others_is_none(name):
     with pytest.raises(UnsupportedPath):
-        checked_name(name)
+        validate_name(name)
 
 
 @pytest.mark.parametrize("name", ["ann", "Ann Lee", "jos\u00e9", "\u5c71\u7530"])

@@ -15,7 +15,7 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, StringList, Text
-from strongroom_node.sdk.records import Records, updated
+from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.tokens import engine as tokens
 from strongroom_node.tokens.ttl import Limits
 
@@ -97,7 +97,7 @@ def _note(tx, key, before, after):
 
 
 def _changed(before, request):
-    shelf = updated(before or Shelf(), request)
+    shelf = apply_request_fields(before or Shelf(), request)
     if shelf.width < 0:
         raise BadRequest("width cannot be negative")
     return shelf

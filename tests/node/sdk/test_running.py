@@ -2,11 +2,11 @@
 
 import asyncio
 
-from strongroom_node.sdk.running import Running
+from strongroom_node.sdk.running import BackgroundTasks
 
 
 async def test_a_name_is_there_until_all_of_its_work_has_ended():
-    running, gates = Running(), [asyncio.Event(), asyncio.Event()]
+    running, gates = BackgroundTasks(), [asyncio.Event(), asyncio.Event()]
     for gate in gates:
         running.begin("one", gate.wait())
     assert "one" in running
@@ -21,7 +21,7 @@ async def test_a_name_is_there_until_all_of_its_work_has_ended():
 
 
 async def test_stop_waits_until_cancelled_work_has_cleaned_up():
-    running, ended = Running(), []
+    running, ended = BackgroundTasks(), []
 
     async def work():
         try:

@@ -22,24 +22,26 @@ def server():
 
 async def test_status_headers_and_body(server):
     server.answer("POST", "x", {"a": [1]}, 202, Odd="yes")
-    answer = await web.ask("POST", f"{server.address}/v1/x", body=b'{"q": 1}', headers={"Authorization": "secret"})
+    answer = await web.send_request(
+        "POST", f"{server.address}/v1/x", body=b'{"q": 1}', headers={"Authorization": "secret"}
+    )
     assert (answer.status, answer.headers["odd"], answer.json()) == (202, "yes", {"a": [1]})
     assert "a" not in repr(answer).partition("body")[2]
 
 
 async def test_a_redirect_is_an_answer(server):
     server.answer("GET", "x", None, 307, Location="http://elsewhere.test/")
-    assert (await web.ask("GET", f"{server.address}/v1/x")).status == 307
+    assert (await web.send_request("GET", f"{server.address}/v1/x")).status == 307
     assert len(server.asked) == 1
 
 
 async def test_what_is_too_long_or_no_json(server):
     server.answer("GET", "x", b"[" * 10_000)
     with pytest.raises(web.WebFailed, match="too long"):
-        await web.ask("GET", f"{server.address}/v1/x", bytes_max=9_999)
+        await web.send_request("GET", f"{server.address}/v1/x", bytes_max=9_999)
     for body in (b"[" * 10_000, b'"\xff"', b""):
         with pytest.raises(web.WebFailed, match="not JSON"):
-            web.WebAnswer(200, {}, body).json()
+            web.WebResponse(200, {}, body).json()
 
 
 async def test_silence_ends():
@@ -47,30 +49,30 @@ async def test_silence_ends():
         silent.bind(("127.0.0.1", 0))
         silent.listen()
         with pytest.raises(web.WebFailed, match="no answer"):
-            await web.ask("GET", f"http://127.0.0.1:{silent.getsockname()[1]}", seconds=0.05)
+            await web.send_request("GET", f"http://127.0.0.1:{silent.getsockname()[1]}", seconds=0.05)
 
 
 async def test_a_flood_ends_here(server, monkeypatch):
-    monkeypatch.setattr(web, "ASKING_MAX", 2)
-    asked = (web.ask("GET", f"{server.address}/v1/x") for _ in range(3))
+    monkeypatch.setattr(web, "CONCURRENT_REQUESTS_MAX", 2)
+    asked = (web.send_request("GET", f"{server.address}/v1/x") for _ in range(3))
     answers = await asyncio.gather(*asked, return_exceptions=True)
-    assert [type(answer) for answer in answers] == [web.WebAnswer, web.WebAnswer, web.WebFailed]
+    assert [type(answer) for answer in answers] == [web.WebResponse, web.WebResponse, web.WebFailed]
     assert not web._asking
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:{port}/secret", "not a url", "file:///etc/passwd", "http://["])
 async def test_errors_do_not_name_the_address(url):
     with pytest.raises(web.WebFailed) as failed:
-        await web.ask("GET", url.format(port=free_port()))
+        await web.send_request("GET", url.format(port=free_port()))
     assert not any(word in str(failed.value) for word in ("127.0.0.1", "secret", "passwd"))
 
 
 def test_only_certificates_are_trusted():
     authority = trustme.CA().cert_pem.bytes().decode()
-    assert len(web.trusting(authority).get_ca_certs()) == 1
-    assert web.trusting("").get_ca_certs() is not None
+    assert len(web.create_tls_context(authority).get_ca_certs()) == 1
+    assert web.create_tls_context("").get_ca_certs() is not None
     with pytest.raises(ValueError, match="PEM"):
-        web.trusting("nonsense")
+        web.create_tls_context("nonsense")
 
 
 @pytest.mark.parametrize(
@@ -95,7 +97,7 @@ def test_only_certificates_are_trusted():
 async def test_no_document_sends_us_inside(server, named, monkeypatch):
     reach_only(monkeypatch)
     with pytest.raises(web.WebFailed) as failed:
-        await web.ask("GET", named, named_by=f"{server.address}/v1/x")
+        await web.send_request("GET", named, named_by=f"{server.address}/v1/x")
     assert "connect" not in str(failed.value), "nobody was asked"
     assert server.asked == []
 
@@ -104,29 +106,29 @@ async def test_the_way_out_may_be_a_proxy(server, monkeypatch):
     server.answer("GET", "http://github.example/user", {"login": "ann"})
     monkeypatch.setenv("HTTP_PROXY", server.address)
     monkeypatch.setenv("HTTPS_PROXY", server.address)
-    assert (await web.ask("GET", "http://github.example/user")).json() == {"login": "ann"}
+    assert (await web.send_request("GET", "http://github.example/user")).json() == {"login": "ann"}
     with pytest.raises(web.WebFailed, match="the proxy of HTTPS_PROXY refuses"):
-        await web.ask("GET", "https://github.example/user")
+        await web.send_request("GET", "https://github.example/user")
     monkeypatch.setenv("HTTP_PROXY", f"127.0.0.1:{free_port()}")
     with pytest.raises(web.WebFailed, match=r"proxy .* cannot be reached"):
-        await web.ask("GET", "http://github.example/user")
+        await web.send_request("GET", "http://github.example/user")
 
 
 @pytest.mark.parametrize("named", ["https://10.0.0.1/", "https://localhost/", "http://issuer.example/"])
 async def test_no_document_sends_the_proxy_inside(server, monkeypatch, named):
     monkeypatch.setenv("HTTPS_PROXY", server.address)
     with pytest.raises(web.WebFailed, match=web.INSIDE):
-        await web.ask("GET", named, named_by="https://issuer.example/x")
+        await web.send_request("GET", named, named_by="https://issuer.example/x")
     assert server.asked == []
 
 
 def test_old_authorities_are_trusted_on_every_python():
-    assert not web.trusting("").verify_flags & ssl.VERIFY_X509_STRICT
+    assert not web.create_tls_context("").verify_flags & ssl.VERIFY_X509_STRICT
 
 
 async def test_a_document_may_name_its_own_origin(server):
     server.answer("GET", "keys", {})
-    assert (await web.ask("GET", f"{server.address}/v1/keys", named_by=f"{server.address}/v1/x")).status == 200
+    assert (await web.send_request("GET", f"{server.address}/v1/keys", named_by=f"{server.address}/v1/x")).status == 200
 
 
 @pytest.mark.parametrize("address", ["8.8.8.8", "2606:4700::1111", "::ffff:8.8.8.8"])

@@ -8,7 +8,7 @@ from support.example_engine import ENGINE
 from support.fake_accounts import KEY, FakeAccounts
 from support.node import running_node
 
-from strongroom_node.sdk.errors import BadRequest, SystemRefused
+from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.telemetry.usage import Usage, cheap_readings
 from strongroom_storage.errors import FrameInvalid
@@ -87,7 +87,7 @@ async def test_an_outage_is_shown_with_the_leases_that_wait(node, server):
 
 async def test_a_system_that_refuses_the_engine_is_told_from_one_that_is_away(node):
     await node.ask("update", "accounts/config", key="other")
-    assert isinstance(await node.refusal("read", "accounts/creds/dev"), SystemRefused)
+    assert isinstance(await node.refusal("read", "accounts/creds/dev"), SystemRejected)
     found = await shown(node)
     assert (found["state"], found["error"]) == ("refused", "wrong key")
     assert gauges(cheap_readings(node.core)) == {"up": 0}

@@ -11,7 +11,7 @@ from strongroom_node.audit.devices.file import Folders
 from strongroom_node.audit.options import prefix_of
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.web import WebFailed, ask, trusting
+from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
 
 ANSWER_SECONDS: Final = 5.0
 BODY_BYTES_MAX: Final = 256 << 10
@@ -32,7 +32,7 @@ def make(options: Mapping[str, str], _folders: Folders) -> Sink:
     if not is_good:
         raise BadRequest("uri is required: http or https, and no password in it")
     try:
-        trusting(options.get("ca_cert", ""))
+        create_tls_context(options.get("ca_cert", ""))
     except ValueError as error:
         raise BadRequest(f'option "ca_cert": {error}') from None
     return HTTPSink(uri, _parse_headers(options.get("headers", "")), options.get("ca_cert", ""), prefix_of(options))
@@ -56,7 +56,7 @@ class HTTPSink:
     def __init__(self, uri: str, headers: dict[str, str], ca_cert: str, prefix: bytes) -> None:
         self._uri, self._prefix = uri, prefix
         self._headers = {"Content-Type": _TYPE, **headers}
-        self._tls = trusting(ca_cert) if uri.startswith("https:") else None
+        self._tls = create_tls_context(ca_cert) if uri.startswith("https:") else None
         self._loop = asyncio.get_running_loop()
         self._taken = 0
         """Lines that the collector accepted during the last, failed `write`."""
@@ -88,7 +88,9 @@ class HTTPSink:
 
     def _post_body(self, body: bytes) -> int:
         try:
-            asking = ask("POST", self._uri, headers=self._headers, body=body, tls=self._tls, seconds=ANSWER_SECONDS)
+            asking = send_request(
+                "POST", self._uri, headers=self._headers, body=body, tls=self._tls, seconds=ANSWER_SECONDS
+            )
             return asyncio.run_coroutine_threadsafe(asking, self._loop).result(ANSWER_SECONDS + 1).status
         except (WebFailed, TimeoutError) as error:
             raise SinkFailed(str(error) or "no answer") from error

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, AppRoleEngine, Role
 from strongroom_node.auth.approle.secret_id import SecretID, find, key_of, use
-from strongroom_node.sdk.cidr import address_in, is_within
+from strongroom_node.sdk.cidr import is_address_allowed, is_within
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.login import Login, Renewal
@@ -46,9 +46,9 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
 def _build_login_response(name: str, role: Role, secret: SecretID | None, request: Request) -> Response:
     """Build the login response. Raise BadRequest or PermissionDenied if a CIDR restriction excludes the caller."""
     address = request.remote_address
-    if secret is not None and not address_in(address, secret.bound_cidrs):
+    if secret is not None and not is_address_allowed(address, secret.bound_cidrs):
         raise BadRequest(f'source address "{address}" unauthorized through CIDR restrictions on the secret ID')
-    if not address_in(address, role.secret_id_bound_cidrs):
+    if not is_address_allowed(address, role.secret_id_bound_cidrs):
         raise BadRequest(f'source address "{address}" unauthorized by CIDR restrictions on the role')
     if not role.token.allows_address(address):
         raise PermissionDenied
@@ -56,7 +56,7 @@ def _build_login_response(name: str, role: Role, secret: SecretID | None, reques
     if secret is not None and secret.token_bound_cidrs:
         # The role's CIDRs may have been narrowed since the secret ID was created.
         bound = tuple(cidr for cidr in secret.token_bound_cidrs if is_within(cidr, token.bound_cidrs))
-        if not bound or not address_in(address, bound):
+        if not bound or not is_address_allowed(address, bound):
             raise PermissionDenied
         token = msgspec.structs.replace(token, bound_cidrs=bound)
     return Response(

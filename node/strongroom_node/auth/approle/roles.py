@@ -7,7 +7,7 @@ from strongroom_node.sdk.cidr import parse_blocks
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
@@ -45,7 +45,9 @@ def changed(role: Role, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest for invalid values or combinations."""
     cidrs = request.fields.get("secret_id_bound_cidrs", request.fields.get("bound_cidr_list"))
     blocks = role.secret_id_bound_cidrs if cidrs is None else parse_blocks(cidrs)
-    role = updated(role, request, secret_id_bound_cidrs=blocks, token=parse_token_params(request, role.token))
+    role = apply_request_fields(
+        role, request, secret_id_bound_cidrs=blocks, token=parse_token_params(request, role.token)
+    )
     if not 0 < len(role.role_id) <= ROLE_ID_CHARACTERS_MAX:
         raise BadRequest(f"role_id has 1 to {ROLE_ID_CHARACTERS_MAX} characters")
     if role.secret_id_num_uses < 0:

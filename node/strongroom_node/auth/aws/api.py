@@ -7,8 +7,8 @@ from xml.etree import ElementTree as ET
 from strongroom_node.auth.aws.arn import Principal, parse_arn
 from strongroom_node.auth.aws.caller import STS
 from strongroom_node.auth.aws.engine import AWSEngine
-from strongroom_node.sdk.aws import AWS, AWSRefused, keys_of_node, temporary_keys
-from strongroom_node.sdk.aws_partitions import address_of, partition_named
+from strongroom_node.sdk.aws import AWS, AWSErrorResponse, load_node_credentials, parse_temporary_credentials
+from strongroom_node.sdk.aws_partitions import build_service_host, get_partition
 from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.errors import PermissionDenied
 
@@ -36,20 +36,22 @@ class AWSAccount(AWS):
 
     async def _call_iam(self, principal: Principal, action: str, parameter: str) -> ET.Element:
         """Call an IAM action, passing the principal's name as `parameter`."""
-        partition = partition_named(principal.partition)
+        partition = get_partition(principal.partition)
         url = self._client.iam_endpoint or f"https://{partition.iam_host}"
-        return await self.ask("iam", url, partition.iam_region, action, **{parameter: principal.name})
+        return await self.call("iam", url, partition.iam_region, action, **{parameter: principal.name})
 
     async def full_arn(self, principal: Principal) -> tuple[str, str]:
         """Return a principal's ARN including its path, and its unique ID, which a recreated principal does not share.
 
-        Raises AWSRefused if the principal does not exist in that account.
+        Raises AWSErrorResponse if the principal does not exist in that account.
         """
         kind = {"user": "User", "role": "Role", "instance-profile": "InstanceProfile"}[principal.kind]
         root = await self._call_iam(principal, f"Get{kind}", f"{kind}Name")
         arn, unique_id = (root.findtext(f".//{{*}}{kind}/{{*}}{name}", "") for name in ("Arn", f"{kind}Id"))
         if not unique_id or parse_arn(arn).canonical != principal.canonical:
-            raise AWSRefused(f"Get{kind}", "the account of the keys is another one: configure config/sts for this one")
+            raise AWSErrorResponse(
+                f"Get{kind}", "the account of the keys is another one: configure config/sts for this one"
+            )
         return arn, unique_id
 
     async def role_of_profile(self, profile: Principal) -> str:
@@ -64,10 +66,10 @@ class AWSAccount(AWS):
         The owner is checked so that a caller from another account, who can name any instance, cannot impersonate one of
         ours.
         """
-        url = self._client.endpoint or f"https://{address_of('ec2', region)}"
+        url = self._client.endpoint or f"https://{build_service_host('ec2', region)}"
         try:
-            root = await self.ask("ec2", url, region, "DescribeInstances", **{"InstanceId.1": instance_id})
-        except AWSRefused as error:
+            root = await self.call("ec2", url, region, "DescribeInstances", **{"InstanceId.1": instance_id})
+        except AWSErrorResponse as error:
             if error.code.startswith("InvalidInstanceID"):
                 raise PermissionDenied("failed to verify instance ID: no such instance") from error
             raise
@@ -81,7 +83,7 @@ class AWSAccount(AWS):
     async def take_on(self, role: str, external_id: str) -> AWSKeys:
         """Assume a role and return its temporary credentials, which are valid for an hour."""
         more = {"ExternalId": external_id} if external_id else {}
-        root = await self.ask(
+        root = await self.call(
             "sts",
             self._client.sts_endpoint or STS,
             self._client.sts_region or "us-east-1",
@@ -90,13 +92,17 @@ class AWSAccount(AWS):
             RoleSessionName="strongroom",
             **more,
         )
-        return temporary_keys(root)
+        return parse_temporary_credentials(root)
 
 
 async def connect(engine: AWSEngine, account: str) -> AWSAccount:
     """Return a client for an account, with the mount's credentials or those of the role in `config/sts`."""
     client = engine.client()
-    keys = AWSKeys(client.access_key, client.secret_key) if client.access_key else await keys_of_node(engine.system)
+    keys = (
+        AWSKeys(client.access_key, client.secret_key)
+        if client.access_key
+        else await load_node_credentials(engine.system)
+    )
     aws, other = AWSAccount(engine, keys), engine.account(account)
     return aws if other is None else AWSAccount(engine, await aws.take_on(other.sts_role, other.external_id))
 

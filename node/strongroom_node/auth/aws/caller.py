@@ -14,7 +14,7 @@ import msgspec
 
 from strongroom_node.auth.aws.engine import Client
 from strongroom_node.sdk.aws import endpoint_url
-from strongroom_node.sdk.aws_partitions import REGION, address_of, is_sts
+from strongroom_node.sdk.aws_partitions import REGION, build_service_host, is_sts
 from strongroom_node.sdk.aws_signature import ALGORITHM, FORM
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -138,7 +138,7 @@ def _select_sts_endpoint(client: Client, region: str) -> str:
     if client.sts_endpoint:
         return endpoint_url(client.sts_endpoint)
     if client.use_sts_region_from_client:
-        return f"https://{address_of('sts', region)}"
+        return f"https://{build_service_host('sts', region)}"
     return STS
 
 

@@ -6,10 +6,10 @@ import msgspec
 
 from strongroom_node.auth.aws.arn import parse_arn
 from strongroom_node.auth.aws.engine import ACCOUNTS, CLIENT, IDENTITY, Account, Client, Identity
-from strongroom_node.sdk.aws import ENTERPRISE_ANSWER, ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
+from strongroom_node.sdk.aws import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, ENTERPRISE_RESPONSE, check_endpoint
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
 _ALIASES: Final = {
@@ -41,13 +41,13 @@ def _update_client(before: Client | None, request: Request) -> Client:
     """Return the client configuration updated with the request's fields. Raise BadRequest for an invalid endpoint."""
     for name in ("endpoint", "iam_endpoint", "sts_endpoint"):
         check_endpoint(name, request.get(name, ""))
-    return updated(before or Client(), request)
+    return apply_request_fields(before or Client(), request)
 
 
 def _update_identity(before: Identity | None, request: Request) -> Identity:
     """Return the updated identity settings, or raise BadRequest. The value `default` resets a metadata list."""
     unset = {name: getattr(Identity(), name) for name in _METADATA if request.fields.get(name) == ["default"]}
-    identity = updated(before or Identity(), request, **unset)
+    identity = apply_request_fields(before or Identity(), request, **unset)
     for name, choices in _ALIASES.items():
         if getattr(identity, name) not in choices:
             raise BadRequest(f"invalid {name}: must be one of {', '.join(choices)}")
@@ -86,7 +86,7 @@ PATHS = (
         "config/client",
         fields=_CLIENT_FIELDS,
         describe=_describe_client,
-        answer=ENTERPRISE_ANSWER,
+        answer=ENTERPRISE_RESPONSE,
         decide=_update_client,
         delete=CLIENT.delete,
         has_create=True,

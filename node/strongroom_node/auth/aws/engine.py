@@ -6,7 +6,7 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.sdk.aws import AWS, place_of
+from strongroom_node.sdk.aws import AWS, resolve_endpoint
 from strongroom_node.sdk.aws_rotation import RootKeyEngine
 from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.errors import UnsupportedPath
@@ -102,10 +102,10 @@ class AWSEngine(RootKeyEngine):
     async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
         """Call IAM or STS for a rotation, in the partition of `sts_region`."""
         client = self.client()
-        default_url, region = place_of(service, client.sts_region or "us-east-1")
+        default_url, region = resolve_endpoint(service, client.sts_region or "us-east-1")
         endpoint = client.iam_endpoint if service == "iam" else client.sts_endpoint
         aws = AWS(keys, self.system.now, max_retries=client.max_retries)
-        return await aws.ask(service, endpoint or default_url, region, action, **parameters)
+        return await aws.call(service, endpoint or default_url, region, action, **parameters)
 
     def client(self) -> Client:
         """Return the client configuration, or the defaults if none is stored."""

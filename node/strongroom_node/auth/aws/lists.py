@@ -11,7 +11,7 @@ from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_ba
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import Records, updated
+from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.timestamps import format_micros, micros
@@ -195,7 +195,7 @@ def list_paths(kind: str, update: Update | None = None) -> tuple[Path, ...]:
                     "disable_periodic_tidy": Bool("Remove ended entries by hand only."),
                 },
                 describe=_describe_tidy,
-                decide=lambda before, request: updated(before or Tidy(), request),
+                decide=lambda before, request: apply_request_fields(before or Tidy(), request),
                 delete=TIDY[kind].delete,
                 help="Configure when ended entries are removed.",
             ),

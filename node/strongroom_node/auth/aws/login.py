@@ -8,7 +8,7 @@ from strongroom_node.auth.aws.arn import Principal, is_bound, is_bound_anyway, i
 from strongroom_node.auth.aws.caller import SignedRequest, read_request
 from strongroom_node.auth.aws.engine import IAM, ROLES, AWSEngine, Role
 from strongroom_node.auth.aws.instances import check_instance
-from strongroom_node.sdk.aws import AWSRefused, send
+from strongroom_node.sdk.aws import AWSErrorResponse, send
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.fields import AnyValue, Text
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged
@@ -81,7 +81,7 @@ async def _identify_caller(request: SignedRequest, max_retries: int) -> tuple[st
     """Return the ARN and unique ID of the principal that signed the request. Raises PermissionDenied."""
     try:
         root = await send(request.url, request.headers, request.body, "GetCallerIdentity", max_retries=max_retries)
-    except AWSRefused as error:
+    except AWSErrorResponse as error:
         raise PermissionDenied(f"error making upstream request: {error.messages[0]}") from error
     results = root.findall("{*}GetCallerIdentityResult")
     if root.tag.rpartition("}")[2] != "GetCallerIdentityResponse" or len(results) != 1:

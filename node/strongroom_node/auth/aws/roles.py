@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.auth.aws.api import connect
 from strongroom_node.auth.aws.arn import check_bound, is_wildcard, parse_arn
 from strongroom_node.auth.aws.engine import EC2, IAM, INSTANCE, ROLES, AWSEngine, Role
-from strongroom_node.sdk.aws import AWSRefused
+from strongroom_node.sdk.aws import AWSErrorResponse
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Name, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -79,7 +79,7 @@ async def _resolve_unique_ids(engine: AWSEngine, role: Role) -> tuple[str, ...]:
             principal = parse_arn(arn)
             try:
                 ids.append((await (await connect(engine, principal.account)).full_arn(principal))[1])
-            except AWSRefused as error:
+            except AWSErrorResponse as error:
                 raise BadRequest(f"unable to resolve ARN {arn!r} to internal ID: {error.messages[0]}") from error
     return tuple(ids)
 

@@ -10,7 +10,7 @@ from strongroom_node.auth.aws.lists import TAGS, Entry, entry_of, list_paths, pu
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList, Text
-from strongroom_node.sdk.names import checked_name
+from strongroom_node.sdk.names import validate_name
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -83,7 +83,7 @@ def check_tag(engine: AWSEngine, name: str, role: Role, value: str, instance_id:
 
 async def make(engine: AWSEngine, request: Request) -> Response | None:
     """Create a role tag value for an operator to set on an instance."""
-    name = checked_name(request.fields["role"])
+    name = validate_name(request.fields["role"])
     role = engine.role(name)
     if role is None or not role.role_tag:
         raise BadRequest("tag creation is not enabled for this role" if role else f"entry not found for role {name}")

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.auth.cert.records import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
 OCSP_CACHE_MAX: Final = 100_000
@@ -24,7 +24,7 @@ _FIELDS: Final[dict[str, Field]] = {
 
 def _changed(before: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest for an invalid cache size."""
-    config = updated(before or Config(), request)
+    config = apply_request_fields(before or Config(), request)
     if not 0 <= config.ocsp_cache_size <= OCSP_CACHE_MAX:
         raise BadRequest(f"invalid cache size, must be <= {OCSP_CACHE_MAX}")
     return config

@@ -13,7 +13,7 @@ from strongroom_node.auth.cert.constraints import Names, allows, extension_texts
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
 from strongroom_node.auth.cert.records import REVOKED, ROLES, RevocationList
 from strongroom_node.auth.cert.trust import Chain, Untrusted
-from strongroom_node.sdk.certificates import UNREADABLE, readable
+from strongroom_node.sdk.certificates import UNREADABLE, ensure_parsed
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
@@ -81,7 +81,7 @@ def _parse_client_chain(request: Request) -> Chain:
         raise BadRequest("no client certificate found")
     try:
         sent = (request.client_certificate, *request.client_chain)
-        return tuple(readable(x509.load_der_x509_certificate(each)) for each in sent)
+        return tuple(ensure_parsed(x509.load_der_x509_certificate(each)) for each in sent)
     except UNREADABLE:
         raise BadRequest("the client certificate cannot be read") from None
 

@@ -17,7 +17,7 @@ from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsag
 
 from strongroom_node.auth.cert.records import Role
 from strongroom_node.sdk.certificates import UNREADABLE
-from strongroom_node.sdk.web import WebFailed, ask
+from strongroom_node.sdk.web import WebFailed, send_request
 
 SERVERS_MAX: Final = 4
 SERVER_SECONDS_MAX: Final = 5.0
@@ -110,7 +110,7 @@ async def _query_responder(url: str, question: Question, now: float, *, retries:
             for attempt in range(1 + retries):
                 await asyncio.sleep(_RETRY_DELAY_SECONDS if attempt else 0)
                 with suppress(WebFailed):
-                    response = await ask("POST", url, headers=headers, body=asked.public_bytes(Encoding.DER))
+                    response = await send_request("POST", url, headers=headers, body=asked.public_bytes(Encoding.DER))
                     if response.status < 500:
                         return read_answer(response.body, asked, question, now) if response.status == 200 else None
     return None

@@ -11,9 +11,9 @@ from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, Text
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, done_with_warning
+from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_node.sdk.web import WebFailed, ask
+from strongroom_node.sdk.web import WebFailed, send_request
 
 LIST_BYTES_MAX: Final = 4 << 20
 """Maximum size of a CRL, about 100,000 entries. Its stored form must fit into one storage value of 1 MiB."""
@@ -47,7 +47,7 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
         raise BadRequest("one of 'crl' or 'url' must be provided")
     found = await _parse_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
     await LISTS.change(engine, request, lambda _before, _request: found)
-    return done_with_warning(_UNVERIFIED) if found.url and found.is_unverified else None
+    return build_empty_response(_UNVERIFIED) if found.url and found.is_unverified else None
 
 
 async def refresh(engine: CertEngine) -> None:
@@ -86,7 +86,7 @@ def _require_newer(found: RevocationList, before: RevocationList) -> None:
 
 async def _fetch(engine: CertEngine, url: str) -> RevocationList:
     try:
-        answer = await ask("GET", url, bytes_max=LIST_BYTES_MAX)
+        answer = await send_request("GET", url, bytes_max=LIST_BYTES_MAX)
     except WebFailed as error:
         raise BadRequest(f"failed to fetch CRL: {error}") from None
     if answer.status != 200:

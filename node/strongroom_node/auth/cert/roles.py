@@ -7,10 +7,10 @@ from cryptography import x509
 
 from strongroom_node.auth.cert.records import ROLES, Role
 from strongroom_node.auth.cert.trust import is_for_clients
-from strongroom_node.sdk.certificates import is_authority, read_certificates
+from strongroom_node.sdk.certificates import is_ca_certificate, read_certificates
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
@@ -46,7 +46,7 @@ def _update_role(before: Role | None, request: Request) -> Role:
     token = role.token
     if request.has("lease"):
         token = msgspec.structs.replace(token, ttl=request.fields["lease"])
-    role = updated(role, request, token=parse_token_params(request, token))
+    role = apply_request_fields(role, request, token=parse_token_params(request, token))
     if role.ocsp_max_retries < 0:
         raise BadRequest("ocsp_max_retries cannot be negative")
     role = msgspec.structs.replace(role, display_name=role.display_name or request.fields["name"])
@@ -59,7 +59,7 @@ def _validate_certificates(role: Role) -> None:
     certificates = _parse_certificates(role.certificate, "failed to parse certificate")
     if role.ocsp_ca_certificates:
         _parse_certificates(role.ocsp_ca_certificates, "failed to parse ocsp_ca_certificates")
-    if not is_authority(certificates[0]) and not is_for_clients(certificates[0]):
+    if not is_ca_certificate(certificates[0]) and not is_for_clients(certificates[0]):
         raise BadRequest("nonCA certificates should have TLS client authentication set as an extended key usage")
 
 

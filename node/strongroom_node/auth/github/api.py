@@ -89,7 +89,7 @@ async def _fetch_page(base_url: str, path: str, token: str, kind: type[T]) -> tu
     if token:
         headers["Authorization"] = f"Bearer {token}"
     try:
-        answer = await web.ask("GET", (base_url or BASE_URL) + path, headers=headers)
+        answer = await web.send_request("GET", (base_url or BASE_URL) + path, headers=headers)
     except web.WebFailed as error:
         raise UpstreamFailed(f"GitHub does not answer: {error}") from error
     _check_status(answer)
@@ -99,7 +99,7 @@ async def _fetch_page(base_url: str, path: str, token: str, kind: type[T]) -> tu
         raise UpstreamFailed("GitHub answers what it should not") from None
 
 
-def _check_status(answer: web.WebAnswer) -> None:
+def _check_status(answer: web.WebResponse) -> None:
     """Raise an error for any status but 200. GitHub also uses 403 for rate limits."""
     if answer.status == 200:
         return
@@ -112,7 +112,7 @@ def _check_status(answer: web.WebAnswer) -> None:
     raise UpstreamFailed(f"GitHub answers with status {answer.status}")
 
 
-def _is_rate_limited(answer: web.WebAnswer) -> bool:
+def _is_rate_limited(answer: web.WebResponse) -> bool:
     """Return whether the response is a rate limit error. Sometimes only the message indicates that."""
     told = answer.headers.get("x-ratelimit-remaining") == "0" or "retry-after" in answer.headers
     return answer.status == 429 or (answer.status == 403 and (told or b"rate limit" in answer.body.lower()))

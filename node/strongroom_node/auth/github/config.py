@@ -53,7 +53,7 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
 def _normalize_base_url(url: str) -> str:
     """Return the URL with a trailing slash, as Vault does, or "" for github.com. Raise BadRequest if it is invalid."""
     try:
-        return web.base_address(url) + "/" if url else ""
+        return web.parse_base_url(url) + "/" if url else ""
     except ValueError as error:
         raise BadRequest(f"error parsing given base_url: {error}") from error
 

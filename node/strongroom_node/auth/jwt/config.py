@@ -13,7 +13,7 @@ from strongroom_node.auth.jwt.record import CONFIG, Config
 from strongroom_node.auth.jwt.signed import ALGORITHMS, key_of_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Ignored, Map, StringList, Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import INSIDE, WebFailed
@@ -58,7 +58,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Replace the whole configuration, after fetching every key set that it names."""
-    config = updated(Config(state_key=random_bytes(32)), request)
+    config = apply_request_fields(Config(state_key=random_bytes(32)), request)
     _check_source(config)
     _check_client(config)
     warnings = await _check_provider_config(engine, config)

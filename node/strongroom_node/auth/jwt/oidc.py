@@ -22,7 +22,7 @@ from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.redirects import is_redirect
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.sdk.web import WebFailed
 
 FAILED: Final = "Vault login failed."
@@ -109,7 +109,7 @@ async def posted(engine: JWTEngine, request: Request) -> Response | None:
             if tx.get(begun.place) is None:
                 tx.put(begun.place, token.encode())
         await tx.commit()
-    return Response(raw=Answer(200, b"Go on in the program in which you log in.\n", "text/plain"))
+    return Response(raw=EncodedResponse(200, b"Go on in the program in which you log in.\n", "text/plain"))
 
 
 def _resume_login(engine: JWTEngine, issuer: Issuer, request: Request) -> tuple[State, Role]:

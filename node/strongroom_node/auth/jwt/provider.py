@@ -11,7 +11,7 @@ from joserfc.jwk import Key
 
 from strongroom_node.auth.jwt.record import Config
 from strongroom_node.auth.jwt.signed import keys_of_set
-from strongroom_node.sdk.web import WebFailed, ask, trusting
+from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
 
 WELL_KNOWN: Final = "/.well-known/openid-configuration"
 _OK: Final = 200
@@ -44,7 +44,7 @@ class Provider:
         self._document = config.oidc_discovery_url.rstrip("/") + WELL_KNOWN if config.oidc_discovery_url else ""
         authority = config.oidc_discovery_ca_pem if self._document else config.jwks_ca_pem
         is_asked = not config.jwt_validation_pubkeys
-        self.tls: ssl.SSLContext | None = trusting(authority) if authority and is_asked else None
+        self.tls: ssl.SSLContext | None = create_tls_context(authority) if authority and is_asked else None
 
     async def metadata(self) -> Metadata:
         """Fetch the discovery document, and check that its issuer is the configured one."""
@@ -110,8 +110,8 @@ async def request_json(
     body: bytes | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> T:
-    """Send a request with `web.ask`, and convert the JSON of a 200 response to a type. Raises WebFailed."""
-    response = await ask(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
+    """Send a request with `web.send_request`, and convert the JSON of a 200 response to a type. Raises WebFailed."""
+    response = await send_request(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
     if response.status != _OK:
         raise WebFailed(f"the provider answered with status {response.status}{_format_error_code(response.body)}")
     try:

@@ -8,7 +8,7 @@ from strongroom_node.auth.jwt.engine import JWTEngine
 from strongroom_node.auth.jwt.record import ROLES, Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, KeyValue, Map, Name, SignedDuration, StringList, Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
@@ -58,7 +58,7 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
 def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest for invalid values or combinations."""
     role = before or Role(role_type="", user_claim="")
-    role = updated(role, request, role_type=request.get("role_type") or "oidc")
+    role = apply_request_fields(role, request, role_type=request.get("role_type") or "oidc")
     if not role.user_claim:
         raise BadRequest("a user claim must be defined on the role")
     role = msgspec.structs.replace(role, token=parse_token_params(request, role.token))

@@ -20,7 +20,7 @@ POD_FOLDER: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _CALLER: Final = "the token that logs in"
 _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
-trusting = lru_cache(maxsize=32)(web.trusting)
+trusting = lru_cache(maxsize=32)(web.create_tls_context)
 """Cached because loading the system's CA certificates takes about 20 ms."""
 
 
@@ -49,13 +49,13 @@ class Cluster:
             raise UpstreamFailed(f"the Kubernetes API answers with status {answer.status}")
         return answer.body
 
-    async def send(self, method: str, path: str, body: bytes | None = None) -> web.WebAnswer:
+    async def send(self, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
         """Send a request and return the response, whatever its status. Raise UpstreamFailed if there is none."""
         headers = {"Authorization": f"Bearer {self.bearer}", "Accept": "application/json"}
         if body is not None:
             headers["Content-Type"] = "application/json"
         try:
-            return await web.ask(method, self.base + path, headers=headers, body=body, tls=self.tls)
+            return await web.send_request(method, self.base + path, headers=headers, body=body, tls=self.tls)
         except web.WebFailed as error:
             raise UpstreamFailed(f"the Kubernetes API does not answer: {error}") from error
 

@@ -55,7 +55,7 @@ def _build_config(_before: Config | None, request: Request) -> Config:
 def base_of(host: str) -> str:
     """Return the API's base URL, using HTTPS if no scheme is provided. Raise BadRequest if it is invalid."""
     try:
-        return web.base_address(host if "://" in host else f"https://{host}")
+        return web.parse_base_url(host if "://" in host else f"https://{host}")
     except ValueError as error:
         raise BadRequest(
             "kubernetes_host must be a host, a host with a port, or a URL without user, query and fragment"

@@ -8,10 +8,10 @@ from strongroom_node.auth.ldap.engine import CONFIG, Config, LDAPEngine
 from strongroom_node.sdk.enterprise import NO_SCHEDULED_ROTATION, SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
-from strongroom_node.sdk.ldap.settings import FIELDS, fault_of_groupfilter, parse_settings
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.ldap.settings import FIELDS, check_group_filter, parse_settings
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, done_with_warning
+from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params
 
 _OWN_FIELDS: Final[dict[str, Field]] = {
@@ -31,7 +31,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
 def _changed(before: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Config()
-    config = updated(
+    config = apply_request_fields(
         before,
         request,
         settings=parse_settings(request, before.settings),
@@ -51,8 +51,8 @@ def _changed(before: Config | None, request: Request) -> Config:
 async def write(engine: LDAPEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the directory."""
     config = await CONFIG.change(engine, request, _changed)
-    fault = fault_of_groupfilter(config.settings)
-    return done_with_warning(fault) if fault else None
+    fault = check_group_filter(config.settings)
+    return build_empty_response(fault) if fault else None
 
 
 PATHS = CONFIG.paths(

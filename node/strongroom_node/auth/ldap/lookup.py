@@ -10,9 +10,15 @@ import structlog
 from strongroom_node.auth.ldap.engine import Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
-from strongroom_node.sdk.ldap.connection import Connection, DirectoryRefused, Entry, Scope, Search
+from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Scope, Search
 from strongroom_node.sdk.ldap.settings import ALIASES, USER_FILTER, Settings
-from strongroom_node.sdk.names import former_spellings, is_plain, list_equivalent_spellings, lower_case, without_accents
+from strongroom_node.sdk.names import (
+    is_plain,
+    list_equivalent_spellings,
+    list_legacy_spellings,
+    lower_case,
+    strip_accents,
+)
 
 BIND_FAILED: Final = "ldap operation failed: failed to bind as user"
 TOKEN_GROUPS_MAX: Final = 1015
@@ -65,7 +71,7 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     dn = _build_bind_name(settings, username) if found is None else found.dn
     try:
         await connection.bind(dn, password)
-    except DirectoryRefused as error:
+    except DirectoryErrorResult as error:
         if error.code in _WRONG:
             return None
         _log.warning("directory refused a login", code=error.code)
@@ -136,7 +142,7 @@ async def become_searcher(connection: Connection, config: Config) -> str:
     for password in filter(None, (settings.bindpass, config.next_bindpass)):
         try:
             await connection.bind(settings.binddn, password)
-        except DirectoryRefused as error:
+        except DirectoryErrorResult as error:
             refusal = error
         else:
             return password
@@ -177,7 +183,7 @@ async def _search_users(connection: Connection, settings: Settings, wanted: str)
     )
     try:
         return await connection.search(asked)
-    except DirectoryRefused as error:
+    except DirectoryErrorResult as error:
         if error.code == _TOO_MANY:
             return [Entry("", {}), Entry("", {})]
         _log.warning("directory refused a search for a user", code=error.code)
@@ -195,7 +201,7 @@ async def _resolve_alias_names(
     names = found.texts(settings.userattr)
     kept = _restore_accents(settings, names, username)
     if settings.username_as_alias:
-        return lower_case(kept), (*former_spellings(kept), *former_spellings(username))
+        return lower_case(kept), (*list_legacy_spellings(kept), *list_legacy_spellings(username))
     if settings.upndomain:
         name, before = (_build_bind_name(settings, each) for each in (lower_case(kept), username.lower()))
         return name, (*names, before) if before != name else tuple(names)
@@ -226,7 +232,7 @@ def _restore_accents(settings: Settings, names: list[str], username: str) -> str
     if not (is_account if settings.upndomain else settings.userfilter == USER_FILTER):
         return username
     plain = [unicodedata.normalize("NFKC", name) for name in names]
-    same = [name for name in plain if without_accents(name.lower()) == without_accents(username.lower())]
+    same = [name for name in plain if strip_accents(name.lower()) == strip_accents(username.lower())]
     return username if not same or username.lower() in map(str.lower, same) else same[0]
 
 
@@ -247,7 +253,7 @@ async def _list_groups(connection: Connection, settings: Settings, dn: str, user
             )
         else:
             found = []
-    except (DirectoryRefused, filters.FilterInvalid) as error:
+    except (DirectoryErrorResult, filters.FilterInvalid) as error:
         raise BadRequest(f"ldap operation failed: search for groups: {error}") from None
     names = [name for entry in found for name in _extract_group_names(entry, settings, dn)]
     return list(dict.fromkeys(names))
@@ -261,7 +267,7 @@ async def _fetch_token_groups(connection: Connection, settings: Settings, dn: st
     for sid in sids[:TOKEN_GROUPS_MAX]:
         try:
             found += await connection.search(Search(f"<SID={sid.hex()}>", _ANYTHING, [settings.groupattr], Scope.BASE))
-        except DirectoryRefused as error:  # a group in another domain, or one without read access
+        except DirectoryErrorResult as error:  # a group in another domain, or one without read access
             _log.warning("directory does not show a group", code=error.code)
     return found
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 from strongroom_node.auth.ldap.engine import GROUPS, USERS, LDAPEngine, Mapping
 from strongroom_node.sdk.fields import Field, StringList, WrittenName
 from strongroom_node.sdk.path import Handler, Path
-from strongroom_node.sdk.records import Records, updated
+from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import sanitize_policies
@@ -15,7 +15,7 @@ from strongroom_node.sdk.token_fields import sanitize_policies
 
 def _update_mapping(before: Mapping | None, request: Request) -> Mapping:
     """Return the mapping updated with the request's policies and groups."""
-    mapping = updated(before or Mapping(), request)
+    mapping = apply_request_fields(before or Mapping(), request)
     groups = tuple(sorted(set(mapping.groups)))
     return Mapping(policies=sanitize_policies(mapping.policies), groups=groups)
 

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.auth.ldap.engine import CONFIG, Config, LDAPEngine
 from strongroom_node.auth.ldap.lookup import become_searcher
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.ldap.connection import Connection, DirectoryFailed, DirectoryRefused
+from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -57,7 +57,7 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
         await _store_passwords(engine, config.settings.bindpass, present, made)
         try:
             await directory.run(change, is_change=True)
-        except DirectoryRefused:
+        except DirectoryErrorResult:
             await _store_passwords(engine, present, present, "")
             raise
         await directory.run(lambda connection: connection.bind(account, made))

@@ -6,7 +6,7 @@ from strongroom_node.auth.radius.engine import CONFIG, Config
 from strongroom_node.auth.radius.exchange import NAME_BYTES_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, StringList, Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params, sanitize_policies
 
@@ -31,7 +31,7 @@ def _changed(before: Config | None, request: Request) -> Config:
         if "root" in policies:
             raise BadRequest("root policy cannot be granted by an auth method")
     token = parse_token_params(request, before.token)
-    config = updated(before, request, unregistered_user_policies=policies, token=token)
+    config = apply_request_fields(before, request, unregistered_user_policies=policies, token=token)
     for name in ("host", "secret"):
         if not getattr(config, name):
             raise BadRequest(f"config parameter `{name}` cannot be empty")

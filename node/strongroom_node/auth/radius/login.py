@@ -9,7 +9,7 @@ from strongroom_node.auth.radius.exchange import NoAnswer, is_right
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
-from strongroom_node.sdk.names import former_spellings, is_plain, lower_case
+from strongroom_node.sdk.names import is_plain, list_legacy_spellings, lower_case
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -36,7 +36,7 @@ async def login(engine: RADIUSEngine, request: Request) -> Response | None:
     return Response(
         login=Login(
             alias=lower_case(username),
-            former_aliases=former_spellings(username),
+            former_aliases=list_legacy_spellings(username),
             display_name=username,
             metadata={"username": username, "policies": ",".join(policies)},
             internal={_PASSWORD: password},  # a renewal authenticates with the server again

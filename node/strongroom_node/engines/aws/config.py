@@ -19,7 +19,7 @@ from strongroom_node.sdk.aws import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, chec
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Int, StringList, Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -33,7 +33,7 @@ def _update_root(before: Root | None, request: Request) -> Root:
     The stored secret key is kept only for the same access key, so `access_key=""` removes both.
     """
     before = before or Root()
-    root = updated(before, request)
+    root = apply_request_fields(before, request)
     if not request.get("secret_key"):
         is_same_key = root.access_key == before.access_key
         root = msgspec.structs.replace(root, secret_key=before.secret_key if is_same_key else "")
@@ -64,7 +64,7 @@ def _parse_lease_times(_before: LeaseTimes | None, request: Request) -> LeaseTim
     for name in ("lease", "lease_max"):
         if not request.has(name):
             raise BadRequest(f"'{name}' is a required parameter")
-    return updated(LeaseTimes(), request)
+    return apply_request_fields(LeaseTimes(), request)
 
 
 def _describe_lease(times: LeaseTimes) -> dict[str, str]:

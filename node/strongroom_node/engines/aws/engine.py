@@ -11,11 +11,19 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.sdk.aws import AWS, AWSAway, AWSRefused, describe_refusal, keys_of_node, list_members, place_of
+from strongroom_node.sdk.aws import (
+    AWS,
+    AWSErrorResponse,
+    AWSUnavailable,
+    describe_aws_error,
+    list_members,
+    load_node_credentials,
+    resolve_endpoint,
+)
 from strongroom_node.sdk.aws_rotation import RootKeyEngine
 from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.engine import MountContext
-from strongroom_node.sdk.errors import BadRequest, RequestError, SystemAway, SystemRefused, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.records import ROLES_MAX, Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
@@ -123,9 +131,9 @@ class AWSEngine(RootKeyEngine):
     async def ask(self, root: Root, service: str, operation: str, action: str, **parameters: str) -> ET.Element:
         """Call AWS, with retries and fallback endpoints. `operation` is "make", "remove" or "rotate".
 
-        Raises AWSRefused for errors that the caller can fix, SystemRefused for those that the operator must fix, and
-        SystemAway if AWS is unreachable. With keys other than those of `config/root`, which are being tested, every
-        rejection is an AWSRefused.
+        Raises AWSErrorResponse for errors that the caller can fix, SystemRejected for those that the operator must fix,
+        and SystemUnreachable if AWS is unreachable. With keys other than those of `config/root`, which are being
+        tested, every rejection is an AWSErrorResponse.
         """
         endpoints = _list_endpoints(root, service)
         with self.system.connection().asking(operation):
@@ -133,15 +141,15 @@ class AWSEngine(RootKeyEngine):
                 aws = AWS(await self._keys(root), self.system.now, max_retries=root.max_retries)
                 try:
                     for url, region in endpoints[:-1]:
-                        with suppress(AWSAway, TimeoutError):
+                        with suppress(AWSUnavailable, TimeoutError):
                             async with asyncio.timeout(CALL_SECONDS_MAX / len(endpoints)):
-                                return await aws.ask(service, url, region, action, **parameters)
-                    return await aws.ask(service, *endpoints[-1], action, **parameters)
-                except AWSAway as error:
-                    raise SystemAway(*error.messages) from None
-                except AWSRefused as error:
+                                return await aws.call(service, url, region, action, **parameters)
+                    return await aws.call(service, *endpoints[-1], action, **parameters)
+                except AWSUnavailable as error:
+                    raise SystemUnreachable(*error.messages) from None
+                except AWSErrorResponse as error:
                     if _is_root_credential_error(error) and root.access_key == self.root().access_key:
-                        raise SystemRefused(describe_refusal(error)) from None
+                        raise SystemRejected(describe_aws_error(error)) from None
                     raise
 
     async def list_iam(self, operation: str, action: str, **parameters: str) -> list[ET.Element]:
@@ -154,13 +162,13 @@ class AWSEngine(RootKeyEngine):
         return await self.ask(root, service, "rotate", action, **parameters)
 
     async def _keys(self, root: Root) -> AWSKeys:
-        """Return the root keys, or else the node's. Raises SystemAway if there are none, which may be temporary."""
+        """Return the root keys, or else the node's. Raises SystemUnreachable while there are none."""
         if root.access_key:
             return AWSKeys(root.access_key, root.secret_key)
         try:
-            return await keys_of_node(self.system)
+            return await load_node_credentials(self.system)
         except UpstreamFailed as error:
-            raise SystemAway(*error.messages) from None
+            raise SystemUnreachable(*error.messages) from None
 
     def generate_name(self, request: Request, role: str, kind: str) -> str:
         """Generate the name of a user or session for a caller. Raises BadRequest."""
@@ -183,7 +191,7 @@ def _list_endpoints(root: Root, service: str) -> list[tuple[str, str]]:
         configured = [(root.sts_endpoint, ""), *fallbacks]
     endpoints = []
     for endpoint, region in configured:
-        default_url, signing_region = place_of(service, region or default_region)
+        default_url, signing_region = resolve_endpoint(service, region or default_region)
         endpoints.append((endpoint or default_url, signing_region))
     return endpoints
 
@@ -202,11 +210,11 @@ def render_name(template: str, display_name: str, role: str, kind: str, now: flo
         raise BadRequest(f"username_template: {error}") from None
 
 
-def _is_root_credential_error(error: AWSRefused) -> bool:
+def _is_root_credential_error(error: AWSErrorResponse) -> bool:
     """Return whether AWS rejected the root credentials, rather than the caller's parameters or MFA code."""
     return error.code in _OUR_FAULTS and not error.reason.startswith("MultiFactorAuthentication")
 
 
-def as_answer(error: AWSRefused | RequestError) -> RequestError:
+def as_answer(error: AWSErrorResponse | RequestError) -> RequestError:
     """Convert an AWS rejection to a BadRequest with the reason that AWS gave. Other errors pass through."""
-    return BadRequest(describe_refusal(error)) if isinstance(error, AWSRefused) else error
+    return BadRequest(describe_aws_error(error)) if isinstance(error, AWSErrorResponse) else error

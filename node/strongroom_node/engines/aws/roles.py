@@ -9,7 +9,7 @@ import msgspec
 from strongroom_node.engines.aws.engine import ROLES, Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, KeyValue, StringList, Text, Unsupported
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
 IAM_USER: Final = "iam_user"
@@ -46,7 +46,7 @@ def _build_role(before: Role | None, request: Request) -> Role:
         raise BadRequest("did not supply credential_type")
     if kind not in (IAM_USER, *_SESSIONS):
         raise BadRequest(f"unrecognized credential_type: {kind[:64]!r}, not one of {', '.join((IAM_USER, *_SESSIONS))}")
-    role = updated(before or Role(credential_type=kind), request, credential_type=kind)
+    role = apply_request_fields(before or Role(credential_type=kind), request, credential_type=kind)
     if request.get("policy_document"):
         role = msgspec.structs.replace(role, policy_document=compact_policy(role.policy_document))
     for name, kinds in _TYPES_OF.items():

@@ -10,7 +10,7 @@ from urllib.parse import unquote
 from strongroom_node.engines.aws.engine import IAM, STS, AWSEngine, Role, as_answer, normalize_name
 from strongroom_node.engines.aws.roles import ASSUMED_ROLE, FEDERATION_TOKEN, compact_policy
 from strongroom_node.engines.aws.users import tags
-from strongroom_node.sdk.aws import AWSRefused, temporary_keys
+from strongroom_node.sdk.aws import AWSErrorResponse, parse_temporary_credentials
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
@@ -39,9 +39,9 @@ async def make_session(engine: AWSEngine, request: Request, name: str, role: Rol
         else:
             action, parameters = "GetSessionToken", _build_mfa_parameters(request, role)
         answer = await engine.sts("make", action, DurationSeconds=seconds, **parameters)
-    except AWSRefused as error:
+    except AWSErrorResponse as error:
         raise as_answer(error) from None
-    keys, arn = temporary_keys(answer), answer.findtext(".//{*}Arn", "")
+    keys, arn = parse_temporary_credentials(answer), answer.findtext(".//{*}Arn", "")
     shown: dict[str, Any] = {
         "access_key": keys.access_key,
         "secret_key": keys.secret_key,

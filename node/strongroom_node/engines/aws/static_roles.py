@@ -12,13 +12,13 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from strongroom_node.engines.aws.engine import AWSEngine, as_answer
-from strongroom_node.sdk.aws import MISSING, AWSRefused
+from strongroom_node.sdk.aws import MISSING, AWSErrorResponse
 from strongroom_node.sdk.aws_rotation import KEYS_MAX
 from strongroom_node.sdk.aws_signature import AWSKeys
-from strongroom_node.sdk.errors import BadRequest, RequestError, SystemAway, Unavailable
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Duration, Int, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import ROLES_MAX, Records, updated, with_whole_seconds
+from strongroom_node.sdk.records import ROLES_MAX, Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.tasks import TaskType
@@ -67,7 +67,7 @@ def _build_role(before: StaticRole | None, request: Request) -> StaticRole:
     role = before or StaticRole(username=username, rotation_period=0.0)
     if username != role.username:
         raise BadRequest("the username of a static role cannot be changed: delete the role first")
-    role = updated(role, request)
+    role = apply_request_fields(role, request)
     if role.rotation_period < PERIOD_SECONDS_MIN:
         raise BadRequest(f"rotation_period must be {PERIOD_SECONDS_MIN:.0f} seconds or more")
     if not 1 <= role.keys <= KEYS_MAX:
@@ -126,7 +126,7 @@ async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
     """Delete surplus keys, create a new key, and schedule the next rotation."""
     try:
         members = await engine.list_iam("rotate", "ListAccessKeys", UserName=role.username)
-    except AWSRefused as error:
+    except AWSErrorResponse as error:
         raise as_answer(error) from None
     keys = [(key.findtext("{*}CreateDate", ""), key.findtext("{*}AccessKeyId", "")) for key in members]
     if engine.root().access_key in {key for _, key in keys}:
@@ -136,7 +136,7 @@ async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
     await engine.system.require_active()
     made = await _call_iam(engine, "CreateAccessKey", role.username)
     access_key, secret_key = (made.findtext(f".//{{*}}{part}", "") for part in ("AccessKeyId", "SecretAccessKey"))
-    with suppress(SystemAway):  # STS may be unreachable, and AWS returns the secret key only once
+    with suppress(SystemUnreachable):  # STS may be unreachable, and AWS returns the secret key only once
         # Readers get the previous key in the meantime.
         await engine.wait_for_key(AWSKeys(access_key, secret_key), ("sts", "GetCallerIdentity"))
     now = engine.system.now()
@@ -170,7 +170,7 @@ async def _delete_key(engine: AWSEngine, username: str, key: str) -> None:
     await engine.system.require_active()
     try:
         await engine.iam("rotate", "DeleteAccessKey", UserName=username, AccessKeyId=key)
-    except AWSRefused as error:
+    except AWSErrorResponse as error:
         if error.code != MISSING:
             raise as_answer(error) from None
 
@@ -178,7 +178,7 @@ async def _delete_key(engine: AWSEngine, username: str, key: str) -> None:
 async def _call_iam(engine: AWSEngine, action: str, username: str) -> ET.Element:
     try:
         return await engine.iam("rotate", action, UserName=username)
-    except AWSRefused as error:
+    except AWSErrorResponse as error:
         raise as_answer(error) from None
 
 

@@ -20,9 +20,9 @@ from strongroom_node.engines.aws.engine import (
     as_answer,
     render_name,
 )
-from strongroom_node.sdk.aws import MISSING, AWSRefused, describe_refusal
+from strongroom_node.sdk.aws import MISSING, AWSErrorResponse, describe_aws_error
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRefused, Unavailable, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, Unavailable, UpstreamFailed
 from strongroom_node.sdk.intents import Intent
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
@@ -63,8 +63,8 @@ async def make_user(engine: AWSEngine, request: Request, name: str, role: Role) 
             is_made = True
     except Unavailable:
         raise  # the outcome of the call is unknown
-    except (AWSRefused, RequestError) as error:
-        with suppress(AWSRefused, RequestError):  # on failure, the intent revokes the user later
+    except (AWSErrorResponse, RequestError) as error:
+        with suppress(AWSErrorResponse, RequestError):  # on failure, the intent revokes the user later
             if is_made:
                 await _delete_user(engine, user, made_at)
             await intent.drop()
@@ -80,7 +80,7 @@ async def _send_creation_call(engine: AWSEngine, intent: Intent, action: str, pa
         await intent.check()
         try:
             return await engine.iam("make", action, **parameters)
-        except AWSRefused as error:
+        except AWSErrorResponse as error:
             if error.code != MISSING or parameters["UserName"] not in error.reason:
                 raise
             await asyncio.sleep(pause)
@@ -142,7 +142,7 @@ async def _delete_user(engine: AWSEngine, user: str, made_at: float) -> None:
         await _remove_attachments(engine, user, attachment)
     try:
         is_deleted = await _delete_if_exists(engine, "DeleteUser", UserName=user)
-    except AWSRefused as error:
+    except AWSErrorResponse as error:
         if error.code != "DeleteConflict":
             raise
         await _delete_own_credentials(engine, user)
@@ -156,10 +156,10 @@ async def _delete_own_credentials(engine: AWSEngine, user: str) -> None:
 
     The permissions for these calls are optional: without one, DeleteUser reports what remains.
     """
-    with suppress(AWSRefused, SystemRefused):
+    with suppress(AWSErrorResponse, SystemRejected):
         await _delete_if_exists(engine, "DeleteLoginProfile", UserName=user)
     for attachment in _OWN_CREDENTIALS:
-        with suppress(AWSRefused, SystemRefused):
+        with suppress(AWSErrorResponse, SystemRejected):
             await _remove_attachments(engine, user, attachment)
 
 
@@ -167,7 +167,7 @@ async def _remove_attachments(engine: AWSEngine, user: str, attachment: _Attachm
     list_action, id_path, remove_action, parameter = attachment
     try:
         members = await engine.list_iam("remove", list_action, UserName=user)
-    except AWSRefused as error:
+    except AWSErrorResponse as error:
         if error.code != MISSING:
             raise
         return
@@ -179,7 +179,7 @@ async def _delete_if_exists(engine: AWSEngine, action: str, **parameters: str) -
     """Send a deletion call, and return whether its target existed."""
     try:
         await engine.iam("remove", action, **parameters)
-    except AWSRefused as error:
+    except AWSErrorResponse as error:
         if error.code != MISSING:
             raise
         return False
@@ -189,8 +189,8 @@ async def _delete_if_exists(engine: AWSEngine, action: str, **parameters: str) -
 async def _revoke(engine: AWSEngine, request: Request) -> Response | None:
     try:
         await _delete_user(engine, request.secret_data["username"], request.secret_data["made_at"])
-    except AWSRefused as error:
-        raise UpstreamFailed(describe_refusal(error)) from None
+    except AWSErrorResponse as error:
+        raise UpstreamFailed(describe_aws_error(error)) from None
     return None
 
 

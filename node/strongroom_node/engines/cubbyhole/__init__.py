@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
-from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Field, Place
+from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Field, MountPath
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -74,7 +74,7 @@ def _get_path(request: Request) -> str:
     return str(request.fields.get("path") or "")
 
 
-_PLACE: Final[dict[str, Field]] = {"path": Place("Where the object lies in the token's storage.")}
+_PLACE: Final[dict[str, Field]] = {"path": MountPath("Where the object lies in the token's storage.")}
 _ANY: Final[dict[str, Field]] = {name: AnyValue(field.description, query=True) for name, field in PAGE_FIELDS.items()}
 """The paging fields, accepting any type: the API declares them for every operation, and an object may use any key."""
 

@@ -24,14 +24,14 @@ from strongroom_node.engines.database.rotating import (
 )
 from strongroom_node.engines.database.statements import Statements, read
 from strongroom_node.engines.database.usernames import new_name
-from strongroom_node.sdk.certificates import pem, pem_blocks
+from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import updated, with_whole_seconds
+from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, done_with_warning
+from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.rotation import Account, Passwords
 
 FIELDS: Final[Mapping[str, Field]] = {
@@ -110,7 +110,7 @@ def describe(config: Config) -> dict[str, Any]:
 def decide(before: Config | None, request: Request, *, may_decode: bool = True) -> Config:
     """Apply a request to a connection. Without `may_decode`, the password is taken literally. Raises BadRequest."""
     config = with_one_kind_of_times(
-        updated(before or Config(), request, **_split_certificate_and_key(request)), request
+        apply_request_fields(before or Config(), request, **_split_certificate_and_key(request)), request
     )
     plugin = registry.load(config.plugin_name)
     if not config.connection_url:
@@ -152,13 +152,13 @@ def _split_certificate_and_key(request: Request) -> dict[str, str]:
     """Split `tls_certificate_key` into two fields, because reads return the certificate but not the key."""
     text = request.get("tls_certificate_key", "")
     try:
-        blocks = pem_blocks(text)
+        blocks = parse_pem_blocks(text)
     except ValueError:
         blocks = []
     if text and not blocks:
         raise BadRequest("tls_certificate_key is a certificate and its key, in PEM")
-    certificates = [pem(*block) for block in blocks if block.label == "CERTIFICATE"]
-    keys = [pem(*block) for block in blocks if block.label != "CERTIFICATE"]
+    certificates = [encode_pem(*block) for block in blocks if block.label == "CERTIFICATE"]
+    keys = [encode_pem(*block) for block in blocks if block.label != "CERTIFICATE"]
     return {"tls_certificate": "\n".join(certificates), "private_key": "\n".join(keys)} if text else {}
 
 
@@ -205,7 +205,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
     text = "; ".join(filter(None, warnings))
-    return done_with_warning(text) if text else None
+    return build_empty_response(text) if text else None
 
 
 def _warn_if_moved(before: Config | None, config: Config) -> str:

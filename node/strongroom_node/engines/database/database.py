@@ -16,7 +16,7 @@ from strongroom_node.engines.database.plugins.port import (
 )
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.connections import Connection
-from strongroom_node.sdk.errors import RequestError, SystemAway, SystemRefused, Unavailable
+from strongroom_node.sdk.errors import RequestError, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.rotation import Account
 
 T = TypeVar("T")
@@ -77,7 +77,7 @@ class Database:
     async def change(self, seconds: float = ANSWER_SECONDS) -> AsyncIterator[Ask]:
         """Begin a change. The database aborts it if the session is idle for a few seconds.
 
-        Raises Unavailable if the wait for the session times out, and SystemAway or SystemRefused if the login fails.
+        Raises Unavailable if no session is free in time, and SystemUnreachable or SystemRejected if the login fails.
         """
         async with self._lock_session(seconds) as deadline:
             session = await self._begin_change(deadline)
@@ -128,7 +128,7 @@ class Database:
                 pass  # the new session will report the cause
         session = await self._open_session(deadline)
         if not await self._ask("login", deadline, session.begin()):
-            raise SystemAway("the database takes no writes")
+            raise SystemUnreachable("the database takes no writes")
         return session
 
     async def _open_session(self, deadline: float) -> Session:
@@ -144,13 +144,13 @@ class Database:
         root = self.config.root
         try:
             return await self.connect(root.given)
-        except SystemRefused:
+        except SystemRejected:
             if not root.next:
                 raise
             return await self.connect(Account(username=root.given.username, password=root.next))
 
     async def connect(self, account: Account) -> Session:
-        """Open a separate session. Raises OSError, SystemAway or SystemRefused."""
+        """Open a separate session. Raises OSError, SystemUnreachable or SystemRejected."""
         async with asyncio.timeout(LOGIN_SECONDS):
             return await self.plugin.connect(self._address, account.username, account.password, self.config.tls)
 

@@ -17,7 +17,7 @@ from strongroom_node.engines.database.statements import Statement, read
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.rotation import Account, Passwords
-from strongroom_node.sdk.running import Running
+from strongroom_node.sdk.running import BackgroundTasks
 
 SENT_AS_IT_IS: Final = "password"
 """The `password_authentication` value that sends the password itself instead of a SCRAM verifier."""
@@ -35,7 +35,7 @@ class DatabaseEngine(Engine):
         super().__init__(context)
         self._databases: dict[str, tuple[Config, Database]] = {}
         self._rotating: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._running = Running()
+        self._running = BackgroundTasks()
         self._next: tuple[str, str] | None = None
         """A pregenerated password under the default policy, with its SCRAM verifier."""
         self._is_closed = False

@@ -13,9 +13,9 @@ from strongroom_node.engines.database.statements import MYSQL, POSTGRESQL, Diale
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, KeyValue, Text
 from strongroom_node.sdk.globs import matches_any
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, done_with_warning
+from strongroom_node.sdk.response import Response, build_empty_response
 
 CREDENTIAL_TYPES: Final = ("password", "rsa_private_key", "client_certificate")
 """Vault's credential types. The built-in plugins support only passwords."""
@@ -51,7 +51,7 @@ def checked_credentials(credential_type: str, config: dict[str, str]) -> None:
 
 
 def _build_role(before: Role | None, request: Request) -> Role:
-    role = updated(before or Role(), request)
+    role = apply_request_fields(before or Role(), request)
     if not role.db_name:
         raise BadRequest("database name is required")
     checked_credentials(role.credential_type, role.credential_config)
@@ -86,7 +86,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         warnings.append(REASSIGN_WARNING)
     await ROLES.change(engine, request, _build_role)
     await engine.system.retry_removals(role.db_name)
-    return done_with_warning("; ".join(warnings)) if warnings else None
+    return build_empty_response("; ".join(warnings)) if warnings else None
 
 
 def _check_role(name: str, role: Role, config: Config | None) -> list[str]:

@@ -8,7 +8,7 @@ from strongroom_node.engines.database.rotating import REQUEST_SECONDS, Rotation,
 from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, done_with_warning
+from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.rotation import Passwords
 from strongroom_node.sdk.tasks import TaskType
 
@@ -57,7 +57,7 @@ async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | No
     name = CONFIGS.key(request)
     engine.database(name)
     warning = await _rotate(engine, name)
-    return done_with_warning(warning) if warning else None
+    return build_empty_response(warning) if warning else None
 
 
 async def _read(engine: DatabaseEngine, request: Request) -> Response | None:

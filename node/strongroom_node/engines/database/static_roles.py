@@ -25,9 +25,9 @@ from strongroom_node.engines.database.statements import Statements, read
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text, Unsupported
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import updated, with_whole_seconds
+from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, done_with_warning
+from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.rotation import Account, Passwords
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.sdk.timestamps import format_micros, micros
@@ -62,7 +62,7 @@ _log = structlog.get_logger("database")
 
 
 def _build_role(before: StaticRole | None, request: Request) -> StaticRole:
-    role = updated(before or StaticRole(), request)
+    role = apply_request_fields(before or StaticRole(), request)
     if not role.db_name:
         raise BadRequest("database name is a required field")
     if not role.username:
@@ -125,7 +125,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if is_new and role.second_username:
         warnings.append(await _warn_if_memberships_differ(database, role))
     warning = "; ".join(filter(None, warnings))
-    return done_with_warning(warning) if warning else None
+    return build_empty_response(warning) if warning else None
 
 
 async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> str:
@@ -239,7 +239,7 @@ async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | No
     if STATIC.get(engine.view, name) is None:
         raise BadRequest("no static role found for role name")
     warning = await _rotate(engine, name)
-    return done_with_warning(warning) if warning else None
+    return build_empty_response(warning) if warning else None
 
 
 # --- reading

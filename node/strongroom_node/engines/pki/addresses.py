@@ -12,7 +12,7 @@ from strongroom_node.engines.pki.records import Addresses, Cluster
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, StringList, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -119,7 +119,9 @@ def _update_cluster(before: Cluster | None, request: Request) -> Cluster:
             raise BadRequest(f"invalid, non-URL {name} given to cluster: {url[:200]}")
     before = before or Cluster()
     written = before.as_written | {name: request.fields[name] for name in given}
-    return updated(before, request, **given, as_written={name: url for name, url in written.items() if url[-1:] == "/"})
+    return apply_request_fields(
+        before, request, **given, as_written={name: url for name, url in written.items() if url[-1:] == "/"}
+    )
 
 
 def _describe_cluster(cluster: Cluster) -> dict[str, str]:

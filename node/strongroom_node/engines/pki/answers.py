@@ -6,7 +6,7 @@ from typing import Any, Final
 from strongroom_node.engines.pki.engine import OpenIssuer, PKIEngine
 from strongroom_node.engines.pki.serials import serial_text
 from strongroom_node.engines.pki.signing import Issued
-from strongroom_node.sdk.certificates import Block, pem
+from strongroom_node.sdk.certificates import Block, encode_pem
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
@@ -40,7 +40,7 @@ def certificate_data(made: Issued, issuing: str, chain: Sequence[str], form: str
 
     With `pem_bundle`, the chain is also appended to `certificate`.
     """
-    own = pem("CERTIFICATE", made.der)
+    own = encode_pem("CERTIFICATE", made.der)
     if form == "der":
         own, issuing, chain = as_der(own), as_der(issuing), [as_der(text) for text in chain]
     return {
@@ -59,7 +59,7 @@ def as_der(text: str) -> str:
 
 def add_private_key(data: dict[str, Any], block: Block, kind: str, form: str) -> None:
     """Add a private key to the response data, and also to the start of a PEM bundle."""
-    data["private_key"] = encode_base64(block.der) if form == "der" else pem(*block)
+    data["private_key"] = encode_base64(block.der) if form == "der" else encode_pem(*block)
     data["private_key_type"] = kind
     if form == "pem_bundle":
         data["certificate"] = f"{data['private_key']}\n{data['certificate']}"

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response, Stream
+from strongroom_node.sdk.response import EncodedResponse, Response, Stream
 
 HEADER: Final = "Last-Modified"
 
@@ -31,7 +31,9 @@ class Seen(NamedTuple):
     since: int
 
 
-def answer(engine: PKIEngine, request: Request, version: object, make: Callable[[], Answer | Stream]) -> Response:
+def answer(
+    engine: PKIEngine, request: Request, version: object, make: Callable[[], EncodedResponse | Stream]
+) -> Response:
     """Return the file that `make` builds, or 304 if the client's copy is current. Equal versions mean equal content."""
     now, seen = engine.now(), engine.files.get(request.relative)
     if seen is None or seen.version != version:
@@ -40,7 +42,7 @@ def answer(engine: PKIEngine, request: Request, version: object, make: Callable[
         seen = engine.files[request.relative] = Seen(version, now)
     headers = {HEADER: formatdate(seen.since, usegmt=True)} if now - seen.since >= SETTLED_SECONDS else {}
     if headers and _has_current_copy(request, seen.since):
-        return Response(raw=Answer(304, content_type=""), headers=headers)
+        return Response(raw=EncodedResponse(304, content_type=""), headers=headers)
     body = make()
     if isinstance(body, Stream):
         return Response(stream=body, headers=headers)

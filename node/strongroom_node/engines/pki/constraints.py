@@ -25,7 +25,7 @@ from strongroom_node.engines.pki.names import (
     written_address,
 )
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.sdk.cidr import address_in
+from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.globs import GlobIndex, matches_any
 
 NAMES_MAX: Final = 100
@@ -423,7 +423,7 @@ def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Itera
         )
         return
     for text in addresses:
-        if text not in strange and not address_in(text, role.allowed_ip_sans_cidr):
+        if text not in strange and not is_address_allowed(text, role.allowed_ip_sans_cidr):
             yield Refusal(
                 f'the IP address "{text}" is not allowed in this role', "allowed_ip_sans_cidr: it lies in no block"
             )

@@ -17,14 +17,14 @@ from strongroom_node.engines.pki.publishing import (
     publish_delta,
 )
 from strongroom_node.engines.pki.records import ListConfig, ListHead
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.path import Handler, Path
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response, Stream
+from strongroom_node.sdk.response import EncodedResponse, Response, Stream
 
 DER: Final = "application/pkix-crl"
 PEM: Final = "application/x-pem-file"
@@ -139,7 +139,7 @@ def _describe_issuer_crl(request: Request, der: bytes) -> Response:
 
 
 def _encode_pem(der: bytes) -> bytes:
-    return pem(LABEL, der).encode() if der else b""
+    return encode_pem(LABEL, der).encode() if der else b""
 
 
 def _serve_complete(engine: PKIEngine, request: Request, content_type: str) -> Response:
@@ -156,8 +156,8 @@ async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -
     return answer(engine, request, (authority, number), lambda: _encode_file(der, content_type))
 
 
-def _encode_file(der: bytes, content_type: str) -> Answer:
-    return Answer(200 if der else 204, _encode_pem(der) if content_type == PEM else der, content_type)
+def _encode_file(der: bytes, content_type: str) -> EncodedResponse:
+    return EncodedResponse(200 if der else 204, _encode_pem(der) if content_type == PEM else der, content_type)
 
 
 def _build_json_response(der: bytes) -> Response:
@@ -215,7 +215,9 @@ def _apply_request(before: ListConfig | None, request: Request) -> ListConfig:
     before = before or ListConfig()
     limit = request.get("max_crl_entries", 0)  # as in Vault, invalid values leave the setting unchanged
     return checked(
-        updated(before, request, max_crl_entries=limit if limit > 0 or limit == -1 else before.max_crl_entries)
+        apply_request_fields(
+            before, request, max_crl_entries=limit if limit > 0 or limit == -1 else before.max_crl_entries
+        )
     )
 
 

@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.pem_input import CRL_LABELS, select_block
 from strongroom_node.engines.pki.publishing import Lister, lister_of
 from strongroom_node.engines.pki.serials import read_serial, serial_text
 from strongroom_node.engines.pki.signing import moment, signing_options
-from strongroom_node.sdk.certificates import UNREADABLE, pem, pem_blocks
+from strongroom_node.sdk.certificates import UNREADABLE, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -52,7 +52,7 @@ def _merge_crls(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extensi
     for number, text in enumerate(texts):
         select_block(text, "crls", CRL_LABELS, f"failed decoding crl {number}")
         try:
-            (block,) = pem_blocks(text)
+            (block,) = parse_pem_blocks(text)
             crl = x509.load_der_x509_crl(block.der)
             is_ours = crl.is_signature_valid(issuer.public_key())
             entries = list(crl)
@@ -159,7 +159,9 @@ async def _handle_signing_request(
         fixed.append(x509.DeltaCRLIndicator(base))
     now = engine.now()
     der, warnings = await engine.system.run_long(_sign_crl, lister, fixed, (now, now + seconds), read, given)
-    return Response(data={"crl": encode_base64(der) if form == "der" else pem(LABEL, der) + "\n"}, warnings=warnings)
+    return Response(
+        data={"crl": encode_base64(der) if form == "der" else encode_pem(LABEL, der) + "\n"}, warnings=warnings
+    )
 
 
 def _sign_crl(

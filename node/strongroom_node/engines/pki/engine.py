@@ -30,7 +30,7 @@ from strongroom_node.engines.pki.records import (
 from strongroom_node.engines.pki.signing import Signer, is_slow
 from strongroom_node.engines.pki.subtrees import Subtrees, decode_dns_subtrees
 from strongroom_node.engines.pki.together import Steps, Together, alone, one_step
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.records import Records
@@ -86,7 +86,7 @@ class OpenIssuer:
     @cached_property
     def text(self) -> str:
         """Return the certificate in PEM, without a trailing newline."""
-        return pem("CERTIFICATE", self.stored.certificate)
+        return encode_pem("CERTIFICATE", self.stored.certificate)
 
     @cached_property
     def key_id(self) -> x509.AuthorityKeyIdentifier:

@@ -10,11 +10,11 @@ from strongroom_node.engines.pki.engine import CERTIFICATES, OpenIssuer, PKIEngi
 from strongroom_node.engines.pki.publishing import REVOKED
 from strongroom_node.engines.pki.revoking import revocation
 from strongroom_node.engines.pki.serials import read_serial, serial_key
-from strongroom_node.sdk.certificates import pem, pem_blocks
+from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 DER: Final = "application/pkix-cert"
 PEM: Final = "application/pem-certificate-chain"
@@ -30,11 +30,11 @@ def _get_default_issuer_pem(engine: PKIEngine) -> str:
     return "" if issuer is None else issuer.text
 
 
-def _build_raw_response(text: str | None, kind: str) -> Answer:
+def _build_raw_response(text: str | None, kind: str) -> EncodedResponse:
     """Build a raw response. Empty content gives 204, which scripts that wait for a CA expect."""
     if not text:
-        return Answer(204, content_type=kind)
-    return Answer(200, pem_blocks(text)[0].der if kind == DER else text.encode(), kind)
+        return EncodedResponse(204, content_type=kind)
+    return EncodedResponse(200, parse_pem_blocks(text)[0].der if kind == DER else text.encode(), kind)
 
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
@@ -53,7 +53,7 @@ async def read_chain(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's chain in PEM."""
     issuer = _find_default_issuer(engine)
     text = "" if issuer is None else "\n".join(chain_of(engine, issuer))
-    return answer(engine, request, text, lambda: Answer(200 if text else 204, text.encode(), DER))
+    return answer(engine, request, text, lambda: EncodedResponse(200 if text else 204, text.encode(), DER))
 
 
 def _build_json_response(certificate: str, **more: Any) -> Response:
@@ -79,7 +79,7 @@ def _find_certificate_pem(engine: PKIEngine, request: Request) -> str | None:
     """Return the stored certificate with the request's serial number in PEM, or None."""
     serial = read_serial(request.fields["serial"])
     packed = None if serial is None else engine.view.get(CERTIFICATES + serial_key(serial))
-    return None if packed is None else pem("CERTIFICATE", records.decode_certificate(packed).certificate)
+    return None if packed is None else encode_pem("CERTIFICATE", records.decode_certificate(packed).certificate)
 
 
 async def read_certificate(engine: PKIEngine, request: Request) -> Response | None:

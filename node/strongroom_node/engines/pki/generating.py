@@ -32,7 +32,7 @@ from strongroom_node.engines.pki.registering import add_issuer, add_key, check_n
 from strongroom_node.engines.pki.serials import new_serial
 from strongroom_node.engines.pki.signing import Signer, SigningWay
 from strongroom_node.engines.pki.subjects import EMPTY_NAME, DistinguishedName
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Text
 from strongroom_node.sdk.path import Path
@@ -115,7 +115,7 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
         key_name = directory(tx, KEY_DIRECTORY).names[key]
     await tx.commit()
     await publish_missing(engine)
-    data = certificate_data(made, pem("CERTIFICATE", made.der), (), form)
+    data = certificate_data(made, encode_pem("CERTIFICATE", made.der), (), form)
     _add_exported(data, request, private, form)
     data |= {"issuer_id": issuer, "issuer_name": name, "key_id": key, "key_name": key_name}
     response = Response(data=data, warnings=[*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)])
@@ -174,7 +174,7 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         key, _ = add_key(tx, private, request.get("key_name", ""))
     await tx.commit()
-    text = pem("CERTIFICATE REQUEST", csr)
+    text = encode_pem("CERTIFICATE REQUEST", csr)
     data: dict[str, Any] = {"certificate": text}
     _add_exported(data, request, private, form)
     shown = data.pop("certificate")

@@ -11,7 +11,7 @@ from strongroom_node.engines.pki.keypair import Private
 from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, describe_label, explain_missing_pem, pem_text
 from strongroom_node.engines.pki.publishing import publish_missing
 from strongroom_node.engines.pki.registering import add_issuers, add_keys, crl_sign_warnings, verify_signatures
-from strongroom_node.sdk.certificates import Block, pem, pem_blocks
+from strongroom_node.sdk.certificates import Block, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.path import Path
@@ -32,7 +32,7 @@ def read_bundle(text: str) -> tuple[list[Certificate], list[Private]]:
     if len(text) > BUNDLE_BYTES_MAX:
         raise BadRequest(f"the bundle is larger than {BUNDLE_BYTES_MAX} bytes")
     try:
-        blocks = [block for block in pem_blocks(text) if block.label not in _IGNORED_LABELS]
+        blocks = [block for block in parse_pem_blocks(text) if block.label not in _IGNORED_LABELS]
     except ValueError:
         cause = explain_missing_pem(text, "the bundle")
         raise BadRequest(f"error when parsing the bundle: invalid PEM data: {cause}") from None
@@ -64,9 +64,8 @@ def _read_ca_certificate(number: int, block: Block) -> Certificate:
     except DERInvalid as error:
         raise BadRequest(f"Error parsing issuer {number}: {str(error)[:200]}") from None
     if not certificate.is_ca:
-        raise BadRequest(
-            f"Error parsing issuer {number}: Refusing to import non-CA certificate\n{pem('CERTIFICATE', block.der)}\n"
-        )
+        pem = encode_pem("CERTIFICATE", block.der)
+        raise BadRequest(f"Error parsing issuer {number}: Refusing to import non-CA certificate\n{pem}\n")
     return certificate
 
 

@@ -41,7 +41,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Response, done_with_warning, listing
+from strongroom_node.sdk.response import Response, build_empty_response, listing
 from strongroom_storage.transaction import Transaction
 
 _ALGORITHM_NAMES: Final = {name.lower(): name for name in ALGORITHMS} | {"pureed25519": "Ed25519"}
@@ -174,7 +174,7 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
         update_chains(tx, verified)
     await tx.commit()
     if was_default:
-        return done_with_warning(
+        return build_empty_response(
             f"Deleted issuer {name} (via issuer_ref {reference}); this was configured as the default issuer. "
             "Operations without an explicit issuer will not work until a new default is configured."
         )

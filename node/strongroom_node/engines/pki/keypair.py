@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from strongroom_node.engines.pki.constraints import RSA_BITS_MIN, KeyKind
-from strongroom_node.sdk.certificates import UNREADABLE, Block, pem
+from strongroom_node.sdk.certificates import UNREADABLE, Block, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.keys import PRIVATE_KEY_BYTES_MAX, is_pss_only, load_private_key, validate_private_key
 
@@ -177,4 +177,4 @@ def key_block(key: Private, form: str) -> Block:
 
 def key_text(key: Private, form: str) -> str:
     """Encode a private key like `key_block`, as PEM without a trailing newline."""
-    return pem(*key_block(key, form))
+    return encode_pem(*key_block(key, form))

@@ -26,12 +26,12 @@ from strongroom_node.engines.pki.registering import (
     put_issuer,
     put_name,
 )
-from strongroom_node.sdk.certificates import pem_blocks
+from strongroom_node.sdk.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, Int, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, done_with_warning, listing
+from strongroom_node.sdk.response import Response, build_empty_response, listing
 
 NO_KMS: Final = "keys of a KMS are not supported: make an internal key"
 
@@ -84,7 +84,7 @@ async def bring(engine: PKIEngine, request: Request) -> Response | None:
     text = pem_text(request, "pem_bundle", "data for import")
     select_block(text, "pem_bundle", keypair.PRIVATE_LABELS, "the key cannot be read")
     try:
-        blocks = [block for block in pem_blocks(text) if block.label in keypair.PRIVATE_LABELS]
+        blocks = [block for block in parse_pem_blocks(text) if block.label in keypair.PRIVATE_LABELS]
     except ValueError as error:
         raise BadRequest(f"the key cannot be read: {error}") from None
     if len(blocks) != 1:
@@ -133,7 +133,7 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
                 put_issuer(tx, found, msgspec.structs.replace(issuer, key=""))
     await tx.commit()
     if was_default:
-        return done_with_warning(
+        return build_empty_response(
             f"Deleted key {name} (via key_ref {request.fields['key_ref']}); this was configured as the default key. "
             "Operations without an explicit key will not work until a new default is configured."
         )

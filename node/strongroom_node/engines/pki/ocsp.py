@@ -18,7 +18,7 @@ from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 TYPE: Final = "application/ocsp-response"
 QUESTION_TYPE: Final = "application/ocsp-request"
@@ -57,7 +57,7 @@ class Kept(NamedTuple):
 
 def _build_error_response(status: ocsp.OCSPResponseStatus) -> Response:
     answer = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
-    return Response(raw=Answer(_STATUS[status], answer, TYPE))
+    return Response(raw=EncodedResponse(_STATUS[status], answer, TYPE))
 
 
 async def answer_post(engine: PKIEngine, request: Request) -> Response | None:
@@ -90,7 +90,7 @@ async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
         known = None
     kept = engine.answers.get(raw)
     if kept is not None and kept[1:4] == (issuer, known, config.ocsp_expiry) and now <= kept.until:
-        return Response(raw=Answer(200, kept.answer, TYPE))
+        return Response(raw=EncodedResponse(200, kept.answer, TYPE))
     expiry = int(parse_duration(config.ocsp_expiry))
     lister = find_lister(engine, issuer.authority, "ocsp-signing")
     if lister is None:
@@ -100,7 +100,7 @@ async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
         if len(engine.answers) >= KEPT_MAX:
             engine.answers.clear()
         engine.answers[raw] = Kept(now + expiry // 2, issuer, known, config.ocsp_expiry, answer)
-    return Response(raw=Answer(200, answer, TYPE))
+    return Response(raw=EncodedResponse(200, answer, TYPE))
 
 
 def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from strongroom_node.sdk.certificates import Block, pem_blocks
+from strongroom_node.sdk.certificates import Block, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 
@@ -51,7 +51,7 @@ def select_block(text: str, field: str, labels: Collection[str], error: str) -> 
     Without such a block, a first block with an unknown label is returned: Vault does not check labels.
     """
     try:
-        blocks = pem_blocks(text)
+        blocks = parse_pem_blocks(text)
     except ValueError:
         blocks = []
     if not blocks:

@@ -28,7 +28,7 @@ from strongroom_node.engines.pki.records import Revoked
 from strongroom_node.engines.pki.registering import NO_CRL_SIGN, has_crl_sign, put_issuer
 from strongroom_node.engines.pki.serials import read_serial, serial_key, serial_text
 from strongroom_node.engines.pki.signing import issued
-from strongroom_node.sdk.certificates import pem_blocks
+from strongroom_node.sdk.certificates import parse_pem_blocks
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
@@ -69,7 +69,7 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
     certificate, issuer = await _find_certificate(engine, request)
     try:
         blocks = [
-            block for block in pem_blocks(request.get("private_key", "")) if block.label in keypair.PRIVATE_LABELS
+            block for block in parse_pem_blocks(request.get("private_key", "")) if block.label in keypair.PRIVATE_LABELS
         ]
     except ValueError:
         blocks = []

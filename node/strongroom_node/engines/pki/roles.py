@@ -16,7 +16,7 @@ from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.cidr import parse_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 
@@ -58,7 +58,7 @@ def _apply_request(before: Role | None, request: Request) -> Role:
         changes["key_bits"] = request.get("key_bits", role.unused_key_bits or role.key_bits)
     if request.has("not_before_bound") and not request.has("allow_backdating"):
         changes["allow_backdating"] = request.fields["not_before_bound"] == "permit"
-    return validate_role(updated(role, request, **changes))
+    return validate_role(apply_request_fields(role, request, **changes))
 
 
 def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> None:

@@ -31,7 +31,7 @@ from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, select_blo
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.serials import new_serial
 from strongroom_node.engines.pki.signing import SigningWay
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Text
 from strongroom_node.sdk.path import Path
@@ -125,7 +125,7 @@ async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | No
     )
     signing = by.signer.certificate(contents, root.serial_number, public_der(root.public_key()), SigningWay())
     made = await engine.follow(by.signer.private, signing)
-    return Response(data={"certificate": pem("CERTIFICATE", made.der), "issuing_ca": issuer.text})
+    return Response(data={"certificate": encode_pem("CERTIFICATE", made.der), "issuing_ca": issuer.text})
 
 
 def _parse_root(text: str) -> Certificate:

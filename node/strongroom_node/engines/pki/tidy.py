@@ -23,7 +23,7 @@ from strongroom_node.sdk.durations import DurationInvalid, format_duration, pars
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import Records, updated
+from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
@@ -234,7 +234,7 @@ def _update_options(before: Options, request: Request) -> Options:
     if request.has("pause_duration"):
         with suppress(DurationInvalid):  # earlier releases stored any text
             changes["pause_duration"] = format_duration(parse_duration(request.fields["pause_duration"] or "0s"))
-    options = updated(before, request, **changes)
+    options = apply_request_fields(before, request, **changes)
     if options.page_size < 1:
         raise BadRequest("page_size must be at least 1")
     return options
@@ -319,7 +319,7 @@ async def write_automatic(engine: PKIEngine, request: Request) -> Response | Non
 
 def _update_auto_tidy(before: Automatic | None, request: Request) -> Automatic:
     before = before or Automatic()
-    wanted = updated(
+    wanted = apply_request_fields(
         before, request, options=_update_options(before.options, request), **_read_seconds(request, Automatic)
     )
     if wanted.enabled and not wanted.options.has_target:

@@ -15,10 +15,10 @@ from strongroom_node.engines.rabbitmq.engine import (
     exchange,
 )
 from strongroom_node.sdk import web
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.fields import Bool, Duration, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
@@ -52,9 +52,9 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
     for name in ("connection_uri", "username", "password"):
         if not request.get(name):
             raise BadRequest(f"missing {name}")
-    connection = updated(Connection(connection_uri="", username="", password=""), request)
+    connection = apply_request_fields(Connection(connection_uri="", username="", password=""), request)
     try:
-        web.base_address(connection.connection_uri)
+        web.parse_base_url(connection.connection_uri)
     except ValueError as error:
         raise BadRequest(f"connection_uri is {error}") from None
     if len({made_name(connection.username_template, "name", "role", now) for now in (0.0, 1.0)}) == 1:
@@ -62,7 +62,7 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
     if request.get("verify_connection"):
         try:
             await _verify_connection(connection)
-        except (SystemAway, SystemRefused) as error:
+        except (SystemUnreachable, SystemRejected) as error:
             raise BadRequest(f"failed to validate the connection: {error.messages[0]}") from None
     await CONNECTION.change(engine, request, lambda _before, _request: connection)
     await engine.system.retry_removals()
@@ -70,7 +70,7 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
 
 
 async def _verify_connection(connection: Connection) -> None:
-    """Raise SystemAway or SystemRefused unless the configured user may create users.
+    """Raise SystemUnreachable or SystemRejected unless the configured user may create users.
 
     This calls `whoami`, because the list of users could be arbitrarily long.
     """
@@ -80,9 +80,9 @@ async def _verify_connection(connection: Connection) -> None:
     except web.WebFailed:
         found = None
     if not isinstance(found, dict) or "tags" not in found:
-        raise SystemRefused("connection_uri is not that of the management API")
+        raise SystemRejected("connection_uri is not that of the management API")
     if "administrator" not in found["tags"]:  # a list, or a comma-separated string before version 3.9
-        raise SystemRefused(f"{connection.username} is no administrator")
+        raise SystemRejected(f"{connection.username} is no administrator")
 
 
 def _build_role(_before: Role | None, request: Request) -> Role:
@@ -135,7 +135,7 @@ PATHS = (
         "config/lease",
         fields={"ttl": Duration("How long users last."), "max_ttl": Duration("The same, with renewals.")},
         describe=msgspec.structs.asdict,
-        decide=lambda _before, request: updated(LeaseTimes(), request),
+        decide=lambda _before, request: apply_request_fields(LeaseTimes(), request),
         help="Configure how long users last.",
     ),
     *ROLES.paths(

@@ -11,7 +11,7 @@ import msgspec
 from strongroom_node.sdk import web
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.engine import Engine
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.records import ROLES_MAX, Records
 
 REASON_CHARACTERS_MAX: Final = 256
@@ -68,7 +68,7 @@ class RabbitMQEngine(Engine):
     async def ask(self, operation: str, method: str, *path: str, body: Any = None) -> None:
         """Send one API request to the given path segments. `operation` is "make" or "remove".
 
-        Raises NoSuchThing, BadRequest for other errors that the caller can fix, SystemRefused and SystemAway.
+        Raises NoSuchThing, BadRequest for other errors that the caller can fix, SystemRejected and SystemUnreachable.
         """
         connection = self.connection()
         with self.system.connection().asking(operation):
@@ -81,28 +81,30 @@ class RabbitMQEngine(Engine):
             )
 
 
-async def exchange(connection: Connection, method: str, *path: str, body: Any = None) -> web.WebAnswer:
-    """Send one API request and return the response. Raises SystemAway, or SystemRefused for wrong settings."""
+async def exchange(connection: Connection, method: str, *path: str, body: Any = None) -> web.WebResponse:
+    """Send one API request and return the response. Raises SystemUnreachable, or SystemRejected for wrong settings."""
     url = "/".join((connection.connection_uri.rstrip("/"), "api", *(quote(part, safe="") for part in path)))
     login = encode_base64(f"{connection.username}:{connection.password}".encode())
     headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
     try:
-        answer = await web.ask(method, url, headers=headers, body=None if body is None else msgspec.json.encode(body))
+        answer = await web.send_request(
+            method, url, headers=headers, body=None if body is None else msgspec.json.encode(body)
+        )
     except web.WebFailed as error:
-        raise SystemAway(str(error)) from None
+        raise SystemUnreachable(str(error)) from None
     if answer.status >= 500:
-        raise SystemAway(f"status {answer.status}")
+        raise SystemUnreachable(f"status {answer.status}")
     if answer.status in {401, 403}:
-        raise SystemRefused(
+        raise SystemRejected(
             f"RabbitMQ refuses {connection.username}: {_extract_reason(answer) or f'status {answer.status}'}"
         )
     if answer.status == 404 and not _extract_reason(answer):
         # The 404 came from a proxy or another server, and must not be mistaken for "no such user".
-        raise SystemRefused("connection_uri is not that of the management API")
+        raise SystemRejected("connection_uri is not that of the management API")
     return answer
 
 
-def _extract_reason(answer: web.WebAnswer) -> str:
+def _extract_reason(answer: web.WebResponse) -> str:
     """Return RabbitMQ's error message, or "" if the response has none, as when another server sent it."""
     try:
         found = answer.json()

@@ -14,7 +14,7 @@ from strongroom_node.sdk.fields import Bool, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 RSA_BITS_DEFAULT: Final = 4096
 _PRESENT: Final = "keys are already configured; delete them before reconfiguring"
@@ -104,7 +104,7 @@ async def read(engine: SSHEngine, _request: Request) -> Response | None:
 
 async def read_public(engine: SSHEngine, _request: Request) -> Response | None:
     """Return the CA's public key as a file for `TrustedUserCAKeys`. No token is required."""
-    return Response(raw=Answer(200, authority_of(engine).public.strip().encode() + b"\n", "text/plain"))
+    return Response(raw=EncodedResponse(200, authority_of(engine).public.strip().encode() + b"\n", "text/plain"))
 
 
 async def reject_dynamic_keys(_engine: SSHEngine, _request: Request) -> Response | None:

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS, PasswordRole, SSHEngine, words
-from strongroom_node.sdk.cidr import address_in
+from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
@@ -63,8 +63,8 @@ def _get_zero_address_roles(engine: SSHEngine) -> tuple[str, ...]:
 def _is_host_allowed(role: PasswordRole, address: str, is_zero_address: bool) -> bool:
     """Return whether the role may generate OTPs for this host. Exclusions always take precedence."""
     blocks, excluded = words(role.cidr_list), words(role.exclude_cidr_list)
-    is_inside = is_zero_address or (bool(blocks) and address_in(address, blocks))
-    return is_inside and not (excluded and address_in(address, excluded))
+    is_inside = is_zero_address or (bool(blocks) and is_address_allowed(address, blocks))
+    return is_inside and not (excluded and is_address_allowed(address, excluded))
 
 
 async def make(engine: SSHEngine, request: Request) -> Response | None:

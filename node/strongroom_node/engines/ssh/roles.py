@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.engines.ssh.certificate import SIGNERS
 from strongroom_node.engines.ssh.engine import ROLES, PasswordRole, Role, SigningRole, SSHEngine, role_type, words
-from strongroom_node.sdk.cidr import CIDRS_MAX, address_in
+from strongroom_node.sdk.cidr import CIDRS_MAX, is_address_allowed
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Int, KeyValue, Map, Text
 from strongroom_node.sdk.request import Request
@@ -69,7 +69,7 @@ def _build_password_role(request: Request) -> PasswordRole:
         if len(blocks) > CIDRS_MAX:
             raise BadRequest(f"{name} has more than {CIDRS_MAX} address blocks")
         try:
-            address_in("::", blocks)
+            is_address_allowed("::", blocks)
         except ValueError:
             raise BadRequest(f"failed to validate {name}: invalid CIDR address") from None
     return role

@@ -17,7 +17,7 @@ from strongroom_node.engines.transit.kinds import KINDS, Family
 from strongroom_node.engines.transit.material import CONTEXT_MISSING, KeyVersion, Random, Stored
 from strongroom_node.engines.transit.record import Key
 from strongroom_node.engines.transit.signing import SALT_AUTO, SALT_HASH, Signing
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes
@@ -61,7 +61,7 @@ def public_text(stored: Stored) -> str:
         return ""
     if KINDS[stored.type].family is Family.ED25519:
         return encode_base64(stored.public[-SEED_BYTES:])  # RFC 8410: the prefix only identifies the algorithm
-    return pem("PUBLIC KEY", stored.public) + "\n"
+    return encode_pem("PUBLIC KEY", stored.public) + "\n"
 
 
 class SigningVersion(KeyVersion, ABC):

@@ -11,7 +11,7 @@ from strongroom_node.engines.transit.text import decoded
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Text
-from strongroom_node.sdk.names import checked_name, is_name
+from strongroom_node.sdk.names import is_name, validate_name
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -21,7 +21,7 @@ _RESTORED: Final = "failed to restore the key: "
 
 async def backup(engine: TransitEngine, request: Request) -> Response | None:
     """Return a plaintext backup if the key's configuration allows it, and note the backup in the key's record."""
-    name = checked_name(request.fields["name"])
+    name = validate_name(request.fields["name"])
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None:

@@ -13,11 +13,11 @@ from strongroom_node.engines.transit.engine import KEYS, TransitEngine, put_vers
 from strongroom_node.engines.transit.kinds import Family, Kind
 from strongroom_node.engines.transit.material import Stored
 from strongroom_node.engines.transit.record import Key
-from strongroom_node.sdk.certificates import UNREADABLE, pem
+from strongroom_node.sdk.certificates import UNREADABLE, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.keys import load_subject_key
-from strongroom_node.sdk.names import checked_name
+from strongroom_node.sdk.names import validate_name
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -31,7 +31,7 @@ _NO_VERSION: Final = "no such key version"
 
 def chain_text(chain: Iterable[bytes]) -> str:
     """Format a chain for a response, as concatenated PEM certificates."""
-    return "\n".join(pem("CERTIFICATE", der) for der in chain)
+    return "\n".join(encode_pem("CERTIFICATE", der) for der in chain)
 
 
 def _get_signing_key(engine: TransitEngine, request: Request) -> Key:
@@ -133,7 +133,7 @@ def _is_ca(certificate: x509.Certificate) -> bool:
 
 async def set_certificate(engine: TransitEngine, request: Request) -> Response | None:
     """Store a certificate chain with the key version that it certifies."""
-    name = checked_name(request.fields["name"])
+    name = validate_name(request.fields["name"])
     _get_signing_key(engine, request)
     chain = read_chain(request.get("certificate_chain", ""))
     with engine.view.transaction() as tx:

@@ -10,9 +10,9 @@ from strongroom_node.engines.transit.keys import MANAGED_KEY_FIELDS, describe
 from strongroom_node.engines.transit.record import Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
-from strongroom_node.sdk.names import checked_name
+from strongroom_node.sdk.names import validate_name
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -22,7 +22,7 @@ _FIRST_IS_ONE: Final = "transit key numbering starts at 1; forcing minimum to 1"
 
 async def configure(engine: TransitEngine, request: Request) -> Response | None:
     """Update the key settings that the request provides."""
-    name = checked_name(request.fields["name"])
+    name = validate_name(request.fields["name"])
     changes: dict[str, Any] = {
         field: request.fields[given]
         for given, field in (
@@ -55,7 +55,7 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
 
 async def rotate(engine: TransitEngine, request: Request) -> Response | None:
     """Add a key version, which becomes the default for encryption and signing."""
-    name = checked_name(request.fields["name"])
+    name = validate_name(request.fields["name"])
     key = engine.usable(name, "key not found")
     record.rotated(key, engine.now())
     stored = await engine.generate(key.kind, key.key_size)
@@ -71,7 +71,7 @@ async def rotate(engine: TransitEngine, request: Request) -> Response | None:
 
 async def trim(engine: TransitEngine, request: Request) -> Response | None:
     """Permanently delete old key versions."""
-    name = checked_name(request.fields["name"])
+    name = validate_name(request.fields["name"])
     if "min_available_version" not in request.fields:
         raise BadRequest("missing min_available_version")
     number = int(request.fields["min_available_version"])
@@ -94,7 +94,9 @@ async def read_keys_config(engine: TransitEngine, _request: Request) -> Response
 
 async def write_keys_config(engine: TransitEngine, request: Request) -> Response | None:
     """Update the settings that apply to all keys of the mount."""
-    config = await CONFIG.change(engine, request, lambda before, request: updated(before or Config(), request))
+    config = await CONFIG.change(
+        engine, request, lambda before, request: apply_request_fields(before or Config(), request)
+    )
     return Response(data={"disable_upsert": config.disable_upsert})
 
 

@@ -31,7 +31,7 @@ from strongroom_node.engines.transit.text import decoded, json_prefix, json_text
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text
-from strongroom_node.sdk.names import checked_name
+from strongroom_node.sdk.names import validate_name
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -130,7 +130,7 @@ async def _upsert_key(engine: TransitEngine, request: Request, *, has_context: b
     if convergent and not has_context:
         raise BadRequest("convergent encryption requires derivation to be enabled, so context is required")
     wishes = Wishes(kind, derived=has_context, convergent=convergent)
-    return await make_key(engine, checked_name(request.fields["name"]), wishes)
+    return await make_key(engine, validate_name(request.fields["name"]), wishes)
 
 
 def _parse_upsert_kind(name: str) -> Kind:

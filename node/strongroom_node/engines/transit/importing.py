@@ -26,7 +26,7 @@ from strongroom_node.engines.transit.wrapping import (
 from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
-from strongroom_node.sdk.names import checked_name, is_name
+from strongroom_node.sdk.names import is_name, validate_name
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -53,7 +53,7 @@ async def _read_imported_version(engine: TransitEngine, request: Request, kind: 
 
 async def import_key(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key from imported key material."""
-    name = checked_name(request.fields["name"])
+    name = validate_name(request.fields["name"])
     kind = kind_named(request.get("type", KIND_DEFAULT))
     derived = request.get("derived", False)
     if derived and not kind.derives:
@@ -97,7 +97,7 @@ async def _store_new_key(engine: TransitEngine, name: str, key: Key, stored: Sto
 
 async def import_version(engine: TransitEngine, request: Request) -> Response | None:
     """Import a new key version, or the private key of a version that has only a public key."""
-    name = checked_name(request.fields["name"])
+    name = validate_name(request.fields["name"])
     key = engine.key(name)
     if key is None:
         raise BadRequest(f"no key found with name {name}; to import a new key, use the import/ endpoint")
@@ -152,7 +152,7 @@ async def derive_key(engine: TransitEngine, request: Request) -> Response | None
 
     The peer can derive the same key.
     """
-    name, fields = checked_name(request.fields["name"]), request.fields
+    name, fields = validate_name(request.fields["name"]), request.fields
     if not (peer_text := fields.get("peer_public_key", "")):
         raise BadRequest("peer public key not provided")
     if (algorithm := request.get("key_derivation_algorithm", "ecdh")) != "ecdh":

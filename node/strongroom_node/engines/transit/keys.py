@@ -21,7 +21,7 @@ from strongroom_node.engines.transit.record import HKDF, Key
 from strongroom_node.engines.transit.text import decoded
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text
-from strongroom_node.sdk.names import checked_name
+from strongroom_node.sdk.names import validate_name
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -163,7 +163,7 @@ async def read(engine: TransitEngine, request: Request) -> Response | None:
 
 async def create(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key. An existing key is left unchanged and described with a warning."""
-    name = checked_name(request.fields["name"])
+    name = validate_name(request.fields["name"])
     wishes = Wishes(
         kind_named(request.get("type", KIND_DEFAULT)),
         derived=request.get("derived", False),
@@ -185,7 +185,7 @@ async def delete(engine: TransitEngine, request: Request) -> Response | None:
     """Permanently delete a key, if its configuration allows it."""
     name = request.fields["name"]
     with engine.view.transaction() as tx:
-        key = KEYS.get(tx, checked_name(name))
+        key = KEYS.get(tx, validate_name(name))
         if key is None:
             raise BadRequest(f"error deleting policy {name}: could not delete key; not found")
         if not key.deletion_allowed:
@@ -206,7 +206,7 @@ async def restore_soft_deleted(engine: TransitEngine, request: Request) -> Respo
 
 
 async def _set_soft_deleted(engine: TransitEngine, request: Request, aside: bool, already: str) -> Response | None:
-    name = checked_name(request.fields["name"])
+    name = validate_name(request.fields["name"])
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None:

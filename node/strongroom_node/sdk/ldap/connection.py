@@ -42,11 +42,11 @@ class DirectoryFailed(Exception):
     """The directory is unreachable, or its response is malformed. The message contains no secret."""
 
 
-class DirectoryGone(DirectoryFailed):
+class DirectoryDisconnected(DirectoryFailed):
     """The connection closed before a response arrived."""
 
 
-class DirectoryRefused(DirectoryFailed):
+class DirectoryErrorResult(DirectoryFailed):
     """The directory returned an error result code (RFC 4511, appendix A)."""
 
     def __init__(self, code: int) -> None:
@@ -111,7 +111,7 @@ class _Wire(asyncio.Protocol):
             raise DirectoryFailed("the directory sent more than its consent to TLS")
 
     async def message(self) -> bytes:
-        """Return the content of the next message. Raises DirectoryGone or BERInvalid."""
+        """Return the content of the next message. Raises DirectoryDisconnected or BERInvalid."""
         while True:
             where = span(self.buffer)
             if where is not None and where[1] > MESSAGE_BYTES_MAX:
@@ -121,7 +121,7 @@ class _Wire(asyncio.Protocol):
                 del self.buffer[: where[1]]
                 return content
             if self.is_gone:
-                raise DirectoryGone("the directory closed the connection")
+                raise DirectoryDisconnected("the directory closed the connection")
             self._news.clear()
             await self._news.wait()
 
@@ -170,7 +170,7 @@ class Connection:
         self._transport.close()
 
     async def bind(self, name: str, password: str) -> None:
-        """Authenticate with a simple bind. Raises DirectoryRefused for a wrong password, ValueError for an empty one.
+        """Perform a simple bind. Raises DirectoryErrorResult for a wrong password, ValueError for an empty one.
 
         A directory accepts a name without a password as an anonymous bind (RFC 4513, section 5.1.2).
         """
@@ -183,7 +183,7 @@ class Connection:
         await self._send_bind(b"", b"")
 
     async def search(self, asked: Search) -> list[Entry]:
-        """Return the matching entries, ignoring referrals to other servers. Raises DirectoryRefused."""
+        """Return the matching entries, ignoring referrals to other servers. Raises DirectoryErrorResult."""
         found: list[Entry] = []
         cookie = b""
         while True:
@@ -196,7 +196,7 @@ class Connection:
         return found
 
     async def replace(self, dn: str, attribute: str, value: bytes) -> None:
-        """Replace an attribute's values with a single value. Raises DirectoryRefused."""
+        """Replace an attribute's values with a single value. Raises DirectoryErrorResult."""
         values = element(SET, element(OCTETS, value))
         change = element(
             SEQUENCE, integer(_REPLACE, ENUMERATED), element(SEQUENCE, element(OCTETS, attribute.encode()), values)
@@ -205,7 +205,7 @@ class Connection:
         await self._ask(asked, _MODIFIED)
 
     async def set_password(self, dn: str, password: str) -> None:
-        """Set a password with the Password Modify operation (RFC 3062). Raises DirectoryRefused."""
+        """Set a password with the Password Modify operation (RFC 3062). Raises DirectoryErrorResult."""
         await self._send_extended_request(
             _NEW_PASSWORD, element(SEQUENCE, element(0x80, dn.encode()), element(0x82, password.encode()))
         )
@@ -279,7 +279,7 @@ class Connection:
         """Return the tag, content and controls of the next response to the latest request."""
         (_, number), (tag, content), *more = elements(await self._wire.message())
         if int.from_bytes(number) != self._number:  # 0 is a notice of disconnection
-            raise DirectoryGone("the directory ended the conversation")
+            raise DirectoryDisconnected("the directory ended the conversation")
         return tag, content, more[0][1] if more else b""
 
 
@@ -296,12 +296,12 @@ async def _guard_response(seconds: float) -> AsyncIterator[None]:
 
 
 def _check_result(result: bytes) -> None:
-    """Raise DirectoryRefused unless the result code is success."""
+    """Raise DirectoryErrorResult unless the result code is success."""
     kind, code = elements(result)[0]
     if kind != ENUMERATED or not code:
         raise ValueError
     if any(code):
-        raise DirectoryRefused(int.from_bytes(code))
+        raise DirectoryErrorResult(int.from_bytes(code))
 
 
 def _parse_entry(content: bytes) -> Entry:
@@ -326,3 +326,8 @@ def _parse_page_cookie(controls: bytes) -> bytes:
             ((_, page),) = elements(value)
             return elements(page)[1][1]
     return b""
+
+
+# Released names.
+DirectoryGone = DirectoryDisconnected
+DirectoryRefused = DirectoryErrorResult

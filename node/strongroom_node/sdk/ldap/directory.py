@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_node.sdk.ldap.connection import Connection, DirectoryFailed, DirectoryGone, DirectoryRefused
+from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.settings import Address, Settings
 
 T = TypeVar("T")
@@ -53,7 +53,7 @@ class Directory:
             if kept is not None:
                 try:
                     return await self._run_on_connection(kept, work)
-                except DirectoryGone:
+                except DirectoryDisconnected:
                     pass
             return await self._run_on_connection(await self._open(), work)
         finally:
@@ -69,7 +69,7 @@ class Directory:
         is_done = False
         try:
             result = await work(connection)
-        except DirectoryRefused:
+        except DirectoryErrorResult:
             is_done = True
             raise
         else:

@@ -165,7 +165,7 @@ def parse_settings(request: Request, before: Settings) -> Settings:
     return made
 
 
-def fault_of_groupfilter(settings: Settings) -> str:
+def check_group_filter(settings: Settings) -> str:
     """Return a warning if the group filter is invalid, or "". It is not an error, because Vault stores any filter."""
     try:
         filters.encode(filters.fill(settings.groupfilter, {"UserDN": "a", "Username": "a"}))
@@ -179,3 +179,7 @@ def _parse_address(url: str) -> Address:
     if parts.scheme not in _PORTS or not parts.hostname:
         raise ValueError("'url' is made of addresses like ldap://host:389 or ldaps://host")
     return Address(url, parts.hostname, parts.port or _PORTS[parts.scheme], parts.scheme == "ldaps")
+
+
+# Released names.
+fault_of_groupfilter = check_group_filter

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.sdk.web import WebAnswer, WebFailed, ask
+from strongroom_node.sdk.web import WebFailed, WebResponse, send_request
 from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
@@ -63,9 +63,9 @@ class TransitClient:
             raise SealUnavailable(str(error)) from None
         return self._read(answer.status, answer.body)
 
-    async def _post(self, url: str, body: dict[str, Any]) -> WebAnswer:
+    async def _post(self, url: str, body: dict[str, Any]) -> WebResponse:
         settings = self._settings
-        return await ask(
+        return await send_request(
             "POST",
             url,
             headers=self._build_headers(),

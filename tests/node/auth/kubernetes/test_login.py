@@ -257,7 +257,7 @@ async def test_without_a_ca_the_systems_cas_are_trusted(mount, tmp_path, monkeyp
     pod_ca.cert_pem.write_to_path(tmp_path / "ca.crt")
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.crt"))
     monkeypatch.setattr(cluster_module, "POD_FOLDER", tmp_path)
-    monkeypatch.setattr(cluster_module, "trusting", web.trusting)  # uncached, so that it reads SSL_CERT_FILE
+    monkeypatch.setattr(cluster_module, "trusting", web.create_tls_context)  # uncached, so that it reads SSL_CERT_FILE
     with running_cluster_api(system_ca) as api:
         await mount.request("update", "config", {"kubernetes_host": api.address, "disable_local_ca_jwt": True})
         assert (await login(mount, api.token())).alias == "u-1"

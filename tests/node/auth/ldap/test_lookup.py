@@ -7,7 +7,7 @@ from support.node import running_node
 from strongroom_node.auth.ldap.engine import Config, mapping_key
 from strongroom_node.auth.ldap.lookup import authenticate, common_name, may_be
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid
-from strongroom_node.sdk.ldap.connection import DirectoryRefused, Entry
+from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, Entry
 from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.ldap.settings import Settings
 
@@ -49,12 +49,12 @@ class ActiveDirectory:
     async def bind(self, name, password):
         self.binds.append(name)
         if password != "right":
-            raise DirectoryRefused(51 if password == "busy" else 49)
+            raise DirectoryErrorResult(51 if password == "busy" else 49)
 
     async def search(self, asked):
         self.searches.append(asked)
         if asked.base == "<SID=0103>":
-            raise DirectoryRefused(50)
+            raise DirectoryErrorResult(50)
         if asked.base.startswith("<SID="):
             return [Entry(f"CN=group {asked.base[-2]},DC=a", {"cn": [f"group {asked.base[-2]}".encode()]})]
         if "tokenGroups" in asked.attributes:

@@ -4,7 +4,7 @@ import pytest
 from support.slapd import ADMIN, ADMIN_PASSWORD, BASE
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.ldap.connection import Connection, DirectoryGone
+from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected
 from strongroom_storage.errors import NotActive
 
 ACCOUNT = f"cn=svc3,ou=svc,{BASE}"
@@ -45,7 +45,7 @@ async def test_an_end_in_the_middle_leaves_a_way_in(account, monkeypatch):
 
     async def change_and_vanish(self, dn, password):
         await real(self, dn, password)
-        raise DirectoryGone("power cut")
+        raise DirectoryDisconnected("power cut")
 
     monkeypatch.setattr(Connection, "set_password", change_and_vanish)
     with pytest.raises(BadRequest, match="both are kept: power cut"):

@@ -8,7 +8,7 @@ import pytest
 from strongroom_node.auth.userpass import ENGINE, login, passwords
 from strongroom_node.auth.userpass.passwords import COST, NOBODY
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
-from strongroom_node.sdk.naming import names_of
+from strongroom_node.sdk.naming import index_named_paths
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
@@ -178,6 +178,6 @@ async def test_renewal_follows_the_user(users):
 
 
 async def test_the_alias_is_known_before_the_login(users):
-    fields = next(iter(names_of(login.PATHS).values())).read({"username": "Ann"})
+    fields = next(iter(index_named_paths(login.PATHS).values())).read({"username": "Ann"})
     request = Request(Operation.UPDATE, "auth/userpass/login/Ann", fields=fields)
     assert ENGINE.alias_of_login(request) == "ann"

@@ -33,7 +33,7 @@ def aws(moto):
 @pytest.fixture(autouse=True)
 def elsewhere(monkeypatch):
     """The addresses beyond this machine that were to be asked. None is: the question ends here."""
-    asked, ask = [], web.ask
+    asked, ask = [], web.send_request
 
     async def guarded(method, url, **more):
         if urlsplit(url).hostname == "127.0.0.1":
@@ -41,7 +41,7 @@ def elsewhere(monkeypatch):
         asked.append(url)
         raise web.WebFailed("this test stays on its machine")
 
-    monkeypatch.setattr(web, "ask", guarded)
+    monkeypatch.setattr(web, "send_request", guarded)
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     for name in _ENVIRONMENT:
         monkeypatch.delenv(name, raising=False)

@@ -5,7 +5,7 @@ from botocore.exceptions import CredentialRetrievalError
 from support.server import free_port
 
 from strongroom_node.engines.aws.engine import Root
-from strongroom_node.sdk.errors import BadRequest, SystemAway
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 
 KEYS = {"access_key": "AKIA", "secret_key": "s3cret"}
 
@@ -68,7 +68,7 @@ async def test_without_an_address_of_ours_nothing_leaves_this_machine(node, aws,
     await node.ask("update", "aws/roles/user", credential_type="iam_user")
     await node.ask("update", "aws/roles/session", credential_type="session_token")
     for role in ("user", "session"):
-        assert isinstance(await node.refusal("read", f"aws/creds/{role}"), SystemAway)
+        assert isinstance(await node.refusal("read", f"aws/creds/{role}"), SystemUnreachable)
         node.time += 2
     assert elsewhere == ["https://iam.cn-north-1.amazonaws.com.cn/", "https://sts.cn-north-1.amazonaws.com.cn/"]
     assert not aws.calls
@@ -98,7 +98,7 @@ async def test_a_node_that_gets_no_keys_for_a_while_gives_no_lease_up(node, aws,
     await node.ask("update", "aws/config/root", access_key="")
     monkeypatch.setattr("strongroom_node.sdk.aws._session", Session)
     refusal = await node.refusal("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
-    assert isinstance(refusal, SystemAway)
+    assert isinstance(refusal, SystemUnreachable)
     reason = "AWS' SDK gets no keys for this node: CredentialRetrievalError"
     assert refusal.messages == (f'aws "aws/" cannot be reached ({reason})',)
     await node.ask("update", "aws/config/root", **KEYS)

@@ -8,7 +8,7 @@ from support.moto import ANYBODY
 from support.strict_aws import keys_of, task_done
 
 from strongroom_node.sdk import aws_rotation
-from strongroom_node.sdk.errors import SystemAway
+from strongroom_node.sdk.errors import SystemUnreachable
 
 STEPS = ["GetUser", "ListAccessKeys", "CreateAccessKey", "GetUser", "GetCallerIdentity", "DeleteAccessKey"]
 
@@ -38,7 +38,7 @@ async def test_a_task_goes_on_where_a_request_was_cut_off(node, aws, moto, admin
     before = admin.access_key
     for number, how in itertools.product((4, 5, 6), ("before", "after")):
         aws.begin(**{f"n{number}": how})
-        assert isinstance(await node.refusal("update", "aws/config/rotate-root"), SystemAway)
+        assert isinstance(await node.refusal("update", "aws/config/rotate-root"), SystemUnreachable)
         await task_done(node, "rotate-root", "root")
         assert keys_of(moto, "vault") == [await configured(node)] != [before]
         before = await configured(node)
@@ -76,7 +76,7 @@ async def test_two_at_once_take_turns(node, moto, admin):
 
 async def test_a_key_whose_answer_was_lost_is_named_and_the_next_rotation_waits_for_its_end(node, aws, moto, admin):
     aws.begin(n3="after")
-    assert isinstance(await node.refusal("update", "aws/config/rotate-root"), SystemAway)
+    assert isinstance(await node.refusal("update", "aws/config/rotate-root"), SystemUnreachable)
     (lost,) = set(keys_of(moto, "vault")) - {admin.access_key}
     node.time += 2  # nobody asks again at once
     refusal = await node.refusal("update", "aws/config/rotate-root")

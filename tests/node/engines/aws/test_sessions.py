@@ -5,7 +5,7 @@ import json
 from support.server import free_port
 
 from strongroom_node.engines.aws.sessions import merge_policies
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 ARN = "arn:aws:iam::123456789012:role/{}"
 READ = "arn:aws:iam::123456789012:policy/read"
@@ -67,7 +67,7 @@ async def test_a_wrong_second_factor_is_the_callers_mistake(node, aws):
     await role(node, "session_token", mfa_serial_number="arn:aws:iam::123456789012:mfa/ann")
     for reason, kind in (
         ("MultiFactorAuthentication failed", BadRequest),
-        ("User: a is not authorized", SystemRefused),
+        ("User: a is not authorized", SystemRejected),
     ):
         aws.begin(n1=f"AccessDenied: {reason}")
         assert isinstance(await node.refusal("read", "aws/creds/r", mfa_code="1"), kind)
@@ -111,7 +111,7 @@ async def test_a_5xx_from_sts_is_retried(node, aws):
     assert [call["RoleSessionName"] for call in aws.calls] == ["Ann_Lee_ci"] * 3
     await node.ask("update", "aws/config/root", max_retries=1)
     aws.begin(n1="before", n2="before")
-    assert isinstance(await node.refusal("read", "aws/creds/r"), SystemAway)
+    assert isinstance(await node.refusal("read", "aws/creds/r"), SystemUnreachable)
     assert len(aws.calls) == 2
 
 

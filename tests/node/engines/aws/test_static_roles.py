@@ -10,7 +10,7 @@ from support.strict_aws import keys_of, task_done
 from strongroom_node.engines.aws import static_roles
 from strongroom_node.engines.aws.static_roles import surplus
 from strongroom_node.sdk import aws_rotation
-from strongroom_node.sdk.errors import BadRequest, NotFound, SystemAway, Unavailable
+from strongroom_node.sdk.errors import BadRequest, NotFound, SystemUnreachable, Unavailable
 
 NAMES = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
 
@@ -97,7 +97,7 @@ async def test_another_period_counts_from_the_last_rotation(node, aws):
 @pytest.mark.parametrize("how", ["before", "after"])
 async def test_what_a_cut_off_rotation_made_is_replaced(node, aws, moto, how):
     aws.begin(n3=how)
-    with pytest.raises(SystemAway):
+    with pytest.raises(SystemUnreachable):
         await write(node)
     assert isinstance(await node.refusal("read", "aws/static-creds/app"), Unavailable)
     await task_done(node, "rotate", "app")

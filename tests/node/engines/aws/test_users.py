@@ -6,7 +6,7 @@ import json
 import pytest
 
 from strongroom_node.engines.aws import users
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 POLICY = """{
   "Version": "2012-10-17",
@@ -79,7 +79,7 @@ async def test_a_user_whose_making_was_cut_off_at_any_call_is_removed(node, aws,
     await node.ask("update", "aws/config/root", max_retries=0)
     for number, how in itertools.product(range(1, 6), ("before", "after")):
         aws.begin(**{f"n{number}": how})
-        assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemAway)
+        assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemUnreachable)
         assert aws.actions == MAKING[:number]
         assert len(there(moto)) == (number > 1 or how == "after")
         node.time += 61
@@ -164,7 +164,7 @@ async def test_a_5xx_is_retried_unless_the_call_creates_something(node, aws):
     await node.ask("read", "aws/creds/s3")
     assert aws.actions == ["CreateUser", *["AttachUserPolicy"] * 2, *["PutUserPolicy"] * 2, *MAKING[3:]]
     aws.begin(n5="after")
-    assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemAway)
+    assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemUnreachable)
     assert aws.actions == MAKING
     node.time += 61
     await remove_all(node)
@@ -187,7 +187,7 @@ async def test_throttled_questions_are_asked_again(node, aws):
     assert aws.actions == ["CreateUser"] * 3 + ["AttachUserPolicy"] + ["PutUserPolicy"] * 2 + MAKING[3:]
     await node.ask("update", "aws/config/root", access_key="AKIA", secret_key="s", max_retries=0)
     aws.begin(n1="Throttling")
-    assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemAway)
+    assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemUnreachable)
     node.time += 61
     await remove_all(node)
     node.time += 601
@@ -197,7 +197,7 @@ async def test_throttled_questions_are_asked_again(node, aws):
 async def test_what_the_operator_has_to_mend_is_said_so(node, aws):
     aws.begin(n1="AccessDenied")
     refusal = await node.refusal("read", "aws/creds/s3")
-    assert isinstance(refusal, SystemRefused)
+    assert isinstance(refusal, SystemRejected)
     assert refusal.messages[0].startswith("AWS refuses CreateUser: AccessDenied: the test wants it")
     (shown,) = (await node.ask("read", "sys/connections")).data["connections"]
     assert shown["state"] == "refused"

@@ -8,7 +8,7 @@ from support.relay import Relay
 
 from strongroom_node.engines.database import database
 from strongroom_node.engines.database.plugins import postgresql
-from strongroom_node.sdk.errors import NotFound, SystemAway, Unavailable
+from strongroom_node.sdk.errors import NotFound, SystemUnreachable, Unavailable
 
 from .conftest import connect, running_house
 
@@ -39,7 +39,7 @@ async def test_a_database_that_is_down_is_named_at_once(node, relay, ask):
     await node.ask("read", "database/creds/readonly")
     await relay.close()
     first = await node.refusal("read", "database/creds/readonly")
-    assert isinstance(first, SystemAway)
+    assert isinstance(first, SystemUnreachable)
     assert str(first) == 'database "pg" cannot be reached (connection refused)'
     assert "next try in 1 s" in str(await node.refusal("read", "database/creds/readonly"))
     assert len(await leases(node)) == 1
@@ -76,7 +76,7 @@ async def test_a_lost_session_is_replaced_unnoticed(node, relay):
 def test_a_connection_that_is_lost_in_the_middle_is_named():
     lost = ConnectionDoesNotExistError("connection was closed in the middle of operation")
     with (
-        pytest.raises(SystemAway, match=r"^ERROR: connection was closed in the middle"),
+        pytest.raises(SystemUnreachable, match=r"^ERROR: connection was closed in the middle"),
         postgresql._errors(),
     ):
         raise lost
@@ -116,7 +116,7 @@ async def test_a_node_that_stood_still_makes_no_user(node, ask, monkeypatch):
             postgresql, "_BEGIN", postgresql._BEGIN.replace("session_timeout = '5s'", "session_timeout = '50ms'")
         )
         patched.setattr(postgresql.PostgreSQLSession, "make", late)
-        assert isinstance(await node.refusal("read", "database/creds/readonly"), SystemAway)
+        assert isinstance(await node.refusal("read", "database/creds/readonly"), SystemUnreachable)
     assert ask(USERS) == []
     node.time += 61
     await node.core.parts.expiration.sweep()

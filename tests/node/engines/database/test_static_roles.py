@@ -11,7 +11,7 @@ from strongroom_node.engines.database import ENGINE, static_roles
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.records import STATIC, StaticRole
 from strongroom_node.engines.database.rotating import Rotation
-from strongroom_node.sdk.errors import BadRequest, NotFound, SystemAway
+from strongroom_node.sdk.errors import BadRequest, NotFound, SystemUnreachable
 from strongroom_node.sdk.rotation import Account, Passwords
 
 from .conftest import ROUNDS, connect
@@ -272,7 +272,7 @@ async def test_a_user_at_its_connection_limit_is_verified(node, ask, user, postg
     assert ask("SELECT 1", *await given(node)) == [(1,)]
 
 
-@pytest.mark.parametrize("error", [TimeoutError(), SystemAway("too many clients")], ids=["timeout", "full"])
+@pytest.mark.parametrize("error", [TimeoutError(), SystemUnreachable("too many clients")], ids=["timeout", "full"])
 async def test_a_failed_verification_does_not_affect_other_roles(node, ask, user, monkeypatch, error):
     await node.ask("update", "database/static-roles/app", **ROLE)
 
@@ -314,7 +314,7 @@ async def test_a_password_that_may_be_set_is_never_discarded(node, ask, user, mo
 
 async def test_a_resumed_rotation_sets_the_password_although_any_would_log_in(node, ask, user, monkeypatch):
     async def stop(*_arguments):
-        raise SystemAway("stopped")
+        raise SystemUnreachable("stopped")
 
     async def trust(*_arguments):
         return ""

@@ -6,7 +6,7 @@ from cryptography import x509
 from strongroom_node.engines.pki import generating
 from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.chains import find_chains
-from strongroom_node.sdk.certificates import pem, pem_blocks
+from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 
 EC = {"key_type": "ec"}
@@ -17,7 +17,7 @@ def read(text):
 
 
 def parse(text):
-    return Certificate(pem_blocks(text)[0].der)
+    return Certificate(parse_pem_blocks(text)[0].der)
 
 
 async def below(pki, name="Below", **fields):
@@ -55,8 +55,8 @@ async def test_a_domain_that_cannot_be_a_constraint_is_refused(authority):
 
 
 async def test_a_root_with_a_key_that_cannot_be_read_is_refused(authority):
-    (own,) = pem_blocks((await authority.body("read", "cert/ca"))["certificate"])
-    broken = pem("CERTIFICATE", own.der.replace(b"\x03\x42\x00\x04", b"\x03\x42\x00\x05", 1))
+    (own,) = parse_pem_blocks((await authority.body("read", "cert/ca"))["certificate"])
+    broken = encode_pem("CERTIFICATE", own.der.replace(b"\x03\x42\x00\x04", b"\x03\x42\x00\x05", 1))
     with pytest.raises(BadRequest, match="PEM-decoded"):
         await authority.request("update", "root/sign-self-issued", {"certificate": broken})
 
@@ -99,7 +99,7 @@ async def test_a_bundle_is_imported_whole_or_not_at_all(pki, authority):
     exported = await pki.body(
         "update", "root/generate/exported", {"common_name": "Exported", "format": "pem_bundle", **EC}
     )
-    assert [block.label for block in pem_blocks(exported["certificate"])] == ["EC PRIVATE KEY", "CERTIFICATE"]
+    assert [block.label for block in parse_pem_blocks(exported["certificate"])] == ["EC PRIVATE KEY", "CERTIFICATE"]
     await pki.request("delete", "root")
     assert await pki.body("list", "issuers") == {}
     with pytest.raises(BadRequest, match="not allowed by the path"):

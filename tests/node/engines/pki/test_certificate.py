@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.csr import EXTENSION_REQUEST, read_csr
 from strongroom_node.engines.pki.keypair import key_text, public_der
 from strongroom_node.engines.pki.registering import add_issuer, add_key
 from strongroom_node.engines.pki.together import alone
-from strongroom_node.sdk.certificates import der_of, pem, pem_blocks
+from strongroom_node.sdk.certificates import encode_der, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.encoding import decode_base64
 from strongroom_node.sdk.errors import BadRequest
 
@@ -28,7 +28,7 @@ SHA1 = hashes.SHA1()
 
 
 def parse_issued(data):
-    return parse_certificate(pem_blocks(data["certificate"])[0].der)
+    return parse_certificate(parse_pem_blocks(data["certificate"])[0].der)
 
 
 @pytest.mark.parametrize("variant", CSR_VARIANTS)
@@ -39,7 +39,7 @@ async def test_a_csr_that_go_accepts_is_signed(authority, variant):
         certificate = parse_issued(await authority.body("update", path, {"csr": text, "use_csr_values": True}))
         assert certificate.public_key() == KEY.public_key()
         assert certificate.is_ca is (path == "root/sign-intermediate")
-        assert path == "sign/r" or certificate.subject.encoded in pem_blocks(text)[0].der
+        assert path == "sign/r" or certificate.subject.encoded in parse_pem_blocks(text)[0].der
 
 
 @pytest.mark.parametrize(
@@ -55,15 +55,15 @@ async def test_a_csr_may_be_signed_with_sha1(authority, key, algorithm, argument
     text = build_lax_csr(key=key, algorithm=algorithm, arguments=arguments)
     response = await authority.request("update", "sign-verbatim", {"csr": text, "ttl": "1h"})
     assert load_issued(response).signature_hash_algorithm.name == "sha256"
-    forged = pem_blocks(text)[0].der.replace(b"a.example.com", b"b.example.com")
+    forged = parse_pem_blocks(text)[0].der.replace(b"a.example.com", b"b.example.com")
     with pytest.raises(BadRequest, match="request signature invalid"):
-        alone(read_csr(pem("CERTIFICATE REQUEST", forged)))
+        alone(read_csr(encode_pem("CERTIFICATE REQUEST", forged)))
 
 
 def test_a_csr_may_be_signed_with_pss():
     scheme = padding.PSS(padding.MGF1(hashes.SHA256()), padding.PSS.MAX_LENGTH)
     csr = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(RSA, hashes.SHA384(), rsa_padding=scheme)
-    assert alone(read_csr(pem("CERTIFICATE REQUEST", der_of(csr)))).key == public_der(RSA.public_key())
+    assert alone(read_csr(encode_pem("CERTIFICATE REQUEST", encode_der(csr)))).key == public_der(RSA.public_key())
 
 
 SAN = sequence(bytes.fromhex("0603551d11 0405 3003820161"))
@@ -93,7 +93,7 @@ def test_a_rejected_csr_gets_a_readable_error(fields, message):
 @pytest.mark.parametrize("variant", CA_VARIANTS)
 async def test_a_ca_that_go_accepts_can_be_imported_and_used(pki, variant, tmp_path):
     root = build_ca(**CA_VARIANTS[variant])
-    subject = Certificate(pem_blocks(root)[0].der).subject.encoded
+    subject = Certificate(parse_pem_blocks(root)[0].der).subject.encoded
     await pki.request("update", "config/ca", {"pem_bundle": f"{root}\n{key_text(KEY, '')}"})
     assert (await pki.body("read", "cert/ca"))["certificate"].strip() == root
     await pki.request("update", "roles/r", {**ROLE, "key_type": "ec"})
@@ -123,8 +123,8 @@ async def test_a_ca_that_go_accepts_can_be_imported_and_used(pki, variant, tmp_p
 
 
 MUTATIONS = st.lists(st.tuples(st.integers(0, 10_000), st.binary(max_size=2)), min_size=1, max_size=3)
-PLAIN_CA = pem_blocks(build_ca())[0].der
-PLAIN_CSR = pem_blocks(build_lax_csr(extensions=SAN))[0].der
+PLAIN_CA = parse_pem_blocks(build_ca())[0].der
+PLAIN_CSR = parse_pem_blocks(build_lax_csr(extensions=SAN))[0].der
 
 
 def mutate(data, mutations):
@@ -151,7 +151,7 @@ def test_a_corrupt_certificate_raises_only_the_declared_error_and_never_verifies
 def test_a_corrupt_csr_is_a_bad_request(mutations):
     corrupt = mutate(PLAIN_CSR, mutations)
     try:
-        alone(read_csr(pem("CERTIFICATE REQUEST", corrupt)))
+        alone(read_csr(encode_pem("CERTIFICATE REQUEST", corrupt)))
     except BadRequest:
         return
     assert der.part(corrupt, 0) == der.part(PLAIN_CSR, 0)
@@ -169,7 +169,7 @@ async def test_a_stored_issuer_with_more_name_constraints_than_an_import_allows_
     root = build_ca(extensions=der.extension(x509.NameConstraints(domains, None)))
     with pki.view.transaction() as tx:
         add_key(tx, KEY)
-        add_issuer(tx, Certificate(pem_blocks(root)[0].der))
+        add_issuer(tx, Certificate(parse_pem_blocks(root)[0].der))
     await tx.commit()
     response = await pki.request("update", "sign-verbatim", {"csr": build_lax_csr(extensions=SAN), "ttl": "1h"})
     assert "clients will refuse a:" in " ".join(response.warnings)

@@ -14,7 +14,7 @@ from support.certificates import Authority
 
 from strongroom_node.engines.pki import chains
 from strongroom_node.engines.pki.certificate import Certificate
-from strongroom_node.sdk.certificates import der_of, pem
+from strongroom_node.sdk.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest, NotFound
 
 CERT_SIGN_ONLY = x509.KeyUsage(*[False] * 5, True, *[False] * 3), True
@@ -60,7 +60,7 @@ async def test_a_default_with_a_key_changes_only_if_it_follows_the_latest_issuer
 
 async def test_a_ca_restricted_to_pss_is_rejected_with_its_key(pki):
     root = Authority(key=keys.rsa_key())
-    certificate = pem("CERTIFICATE", keys.replace_key(root.certificate, keys.pss_public(root.key)))
+    certificate = encode_pem("CERTIFICATE", keys.replace_key(root.certificate, keys.pss_public(root.key)))
     for parts in ([keys.pss_private(root.key)], [certificate, keys.pss_private(root.key)], [certificate, root.key_pem]):
         with pytest.raises(BadRequest, match="restricted to RSA-PSS"):
             await import_bundle(pki, *parts)
@@ -104,22 +104,22 @@ async def test_self_in_a_manual_chain_is_the_issuer(pki, operation):
 @pytest.mark.parametrize("path", ["keys/import", "config/ca"])
 async def test_an_invalid_key_is_not_imported(pki, path):
     for text, reason in (
-        (pem("RSA PRIVATE KEY", keys.composite_key()), "the private key is invalid"),
+        (encode_pem("RSA PRIVATE KEY", keys.composite_key()), "the private key is invalid"),
         (keys.forged_key(keys.rsa_key().public_key()), "the private key is invalid"),
-        (pem("PRIVATE KEY", keys.DH_PRIVATE), "must be an RSA, EC or Ed25519 key"),
+        (encode_pem("PRIVATE KEY", keys.DH_PRIVATE), "must be an RSA, EC or Ed25519 key"),
     ):
         with pytest.raises(BadRequest, match=reason):
             await import_bundle(pki, text, path=path)
 
 
 async def test_a_diffie_hellman_key_is_rejected_by_its_algorithm(authority):
-    certificate = pem("CERTIFICATE", keys.replace_key(Authority().certificate, keys.DH_PUBLIC))
+    certificate = encode_pem("CERTIFICATE", keys.replace_key(Authority().certificate, keys.DH_PUBLIC))
     with pytest.raises(BadRequest, match="unknown key type"):
         await import_bundle(authority, certificate)
     csr = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(ec.generate_private_key(ec.SECP256R1()), SHA256())
     with pytest.raises(BadRequest, match="unknown key type"):
         await authority.request(
-            "update", "sign-verbatim", {"csr": pem("CERTIFICATE REQUEST", keys.replace_key(csr, keys.DH_PUBLIC))}
+            "update", "sign-verbatim", {"csr": encode_pem("CERTIFICATE REQUEST", keys.replace_key(csr, keys.DH_PUBLIC))}
         )
 
 
@@ -129,7 +129,7 @@ async def test_revoke_with_key_needs_more_than_the_public_key(pki):
     leaf = root.issue(key=keys.rsa_key())
     for text, reason in (
         (keys.forged_key(leaf.key.public_key()), "the private key is invalid"),
-        (pem("RSA PRIVATE KEY", keys.composite_key()), "does not match"),  # compared before any validation
+        (encode_pem("RSA PRIVATE KEY", keys.composite_key()), "does not match"),  # compared before any validation
     ):
         with pytest.raises(BadRequest, match=reason):
             await pki.request("update", "revoke-with-key", {"certificate": leaf.pem, "private_key": text})
@@ -175,7 +175,7 @@ def build_mesh():
     variants = [Authority("One", two, key=one.key, days=12), Authority("Two", one, key=two.key, days=13)]
     variants += [Authority("One", key=one.key, days=14), Authority("One", days=15)]
     everyone = [one, two, *variants, Authority("Below", one, days=8), Authority("Below", two, days=9)]
-    return {str(number): Certificate(der_of(each.certificate)) for number, each in enumerate(everyone)}
+    return {str(number): Certificate(encode_der(each.certificate)) for number, each in enumerate(everyone)}
 
 
 MESH = build_mesh()

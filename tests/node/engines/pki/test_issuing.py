@@ -14,7 +14,7 @@ from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.inventory import index_keys, names_of
 from strongroom_node.engines.pki.signing import Signer
 from strongroom_node.engines.pki.subtrees import Subtrees
-from strongroom_node.sdk.certificates import der_of, pem
+from strongroom_node.sdk.certificates import encode_der, encode_pem
 from strongroom_node.sdk.encoding import decode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.path import Where
@@ -225,7 +225,10 @@ async def test_a_csr_that_its_sender_did_not_sign_is_refused(authority, role):
     raw = bytearray(decode_base64("".join(lines[1:-1])))
     raw[-1] ^= 1
     await refused(
-        authority, "request signature invalid|could not be parsed", "sign/r", csr=pem("CERTIFICATE REQUEST", bytes(raw))
+        authority,
+        "request signature invalid|could not be parsed",
+        "sign/r",
+        csr=encode_pem("CERTIFICATE REQUEST", bytes(raw)),
     )
     await refused(authority, "is empty", "sign/r")
     await refused(authority, "no data", "sign/r", csr="nonsense")
@@ -287,7 +290,7 @@ async def test_a_certificate_stands_in_the_index_as_it_can_be_read(authority):
     serial = made["serial_number"].replace(":", "")
     keys = {
         key.removeprefix("name/")
-        for key in index_keys(0, serial, names_of(Certificate(der_of(found))))
+        for key in index_keys(0, serial, names_of(Certificate(encode_der(found))))
         if key.startswith("name/")
     }
     assert set(authority.view.walk("name")) - before == keys

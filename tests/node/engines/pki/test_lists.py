@@ -15,7 +15,7 @@ from strongroom_node.engines.pki.keypair import public_der
 from strongroom_node.engines.pki.lists import entry, make_frame, whole_list
 from strongroom_node.engines.pki.signing import Signer, SigningWay
 from strongroom_node.engines.pki.together import alone
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import encode_pem
 
 NOW = 1_700_000_000
 RSA = rsa.generate_private_key(65537, 2048)
@@ -73,7 +73,7 @@ def test_openssl_reads_it(tmp_path, kind):
     )
     root = tmp_path / "root.pem"
     root.write_text(
-        pem("CERTIFICATE", alone(signer.certificate(contents, 1, public_der(private.public_key()), way)).der)
+        encode_pem("CERTIFICATE", alone(signer.certificate(contents, 1, public_der(private.public_key()), way)).der)
     )
     (tmp_path / "list").write_bytes(made(kind, [(2**150 + number, NOW, number % 2) for number in range(300)]))
     shown = subprocess.run(

@@ -16,7 +16,7 @@ from strongroom_node.engines.pki.keypair import CURVES, KeyKind, key_block, make
 from strongroom_node.engines.pki.records import Addresses, Role
 from strongroom_node.engines.pki.signing import Signer, SigningWay, issued, moment, signing_options
 from strongroom_node.engines.pki.together import alone
-from strongroom_node.sdk.certificates import der_of, pem
+from strongroom_node.sdk.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 
 RSA = rsa.generate_private_key(65537, 2048)
@@ -85,12 +85,12 @@ def test_the_public_half_of_a_written_key_is_the_librarys(kind, form):
 @pytest.mark.parametrize(("bits", "digest"), [(256, SHA256()), (384, SHA384()), (256, SHA512()), (256, SHA3_256())])
 def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
     made = x509.CertificateSigningRequestBuilder(ISSUER).sign(make(KeyKind("ec", bits)), digest)
-    found = alone(read_csr(pem("CERTIFICATE REQUEST", der_of(made))))
+    found = alone(read_csr(encode_pem("CERTIFICATE REQUEST", encode_der(made))))
     assert (found.subject.encoded, found.key) == (ISSUER.public_bytes(), public_der(made.public_key()))
     other = x509.CertificateSigningRequestBuilder(ISSUER).sign(make(KeyKind("ec", bits)), digest)
-    forged = der_of(made).replace(public_der(made.public_key()), public_der(other.public_key()))
+    forged = encode_der(made).replace(public_der(made.public_key()), public_der(other.public_key()))
     with pytest.raises(BadRequest, match="request signature invalid"):
-        alone(read_csr(pem("CERTIFICATE REQUEST", forged)))
+        alone(read_csr(encode_pem("CERTIFICATE REQUEST", forged)))
 
 
 @given(
@@ -117,7 +117,7 @@ def test_the_library_reads_the_names_that_were_encoded(common_name, hosts, email
 def test_a_csr_for_a_key_on_another_curve_is_refused(curve):
     made = x509.CertificateSigningRequestBuilder(ISSUER).sign(ec.generate_private_key(curve), SHA256())
     with pytest.raises(BadRequest, match="unknown key type"):
-        alone(read_csr(pem("CERTIFICATE REQUEST", der_of(made))))
+        alone(read_csr(encode_pem("CERTIFICATE REQUEST", encode_der(made))))
 
 
 @given(st.lists(st.sampled_from([0, 1, 127, 128, 255, 256, 65_535, 65_536]), min_size=1, max_size=5))

@@ -5,7 +5,7 @@ import itertools
 import pytest
 from support.scripted_auth import log_in, mount_scripted
 
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 VHOSTS = '{"/": {"configure": ".*", "write": ".*", "read": ".*"}}'
@@ -45,7 +45,7 @@ async def test_a_user_whose_making_was_cut_off_at_any_question_is_removed(node, 
     for number, how in itertools.product((1, 2, 3), ("before", "after")):
         rabbitmq.changes.clear()
         rabbitmq.fail_at[number] = how
-        assert isinstance(await node.refusal("read", "rabbitmq/creds/app"), SystemAway)
+        assert isinstance(await node.refusal("read", "rabbitmq/creds/app"), SystemUnreachable)
         assert len(rabbitmq.users) == (number > 1 or how == "after")
         node.time += 61
         await remove_all(node)
@@ -95,7 +95,7 @@ async def test_a_wrong_administrator_is_the_operators_to_mend(node, rabbitmq):
         "update", "rabbitmq/config/connection", **rabbitmq.connection | {"password": "x"}, verify_connection=False
     )
     refusal = await node.refusal("read", "rabbitmq/creds/app")
-    assert isinstance(refusal, SystemRefused)
+    assert isinstance(refusal, SystemRejected)
     assert refusal.messages == ("RabbitMQ refuses vault: Login failed",)
 
 
@@ -104,7 +104,7 @@ async def test_a_user_is_not_taken_for_removed_because_somebody_else_answers(nod
     lease = {"lease_id": made.secret.lease_id}
     elsewhere = rabbitmq.connection | {"connection_uri": f"{rabbitmq.address}/moved", "verify_connection": False}
     await node.ask("update", "rabbitmq/config/connection", **elsewhere)
-    assert isinstance(await node.refusal("update", "sys/leases/revoke", sync=True, **lease), SystemRefused)
+    assert isinstance(await node.refusal("update", "sys/leases/revoke", sync=True, **lease), SystemRejected)
     await node.ask("update", "rabbitmq/config/connection", **rabbitmq.connection)
     await node.ask("update", "sys/leases/revoke", sync=True, **lease)
     assert not rabbitmq.users

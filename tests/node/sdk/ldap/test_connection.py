@@ -10,9 +10,9 @@ from strongroom_node.sdk.ldap import connection as module
 from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, SET, element, integer
 from strongroom_node.sdk.ldap.connection import (
     Connection,
+    DirectoryDisconnected,
+    DirectoryErrorResult,
     DirectoryFailed,
-    DirectoryGone,
-    DirectoryRefused,
     Scope,
     Search,
 )
@@ -42,10 +42,10 @@ async def test_binds_and_searches(connection):
     assert not await connection.search(look_for("(cn=nobody)"))
     (base,) = await connection.search(look_for("(objectClass=*)", scope=Scope.BASE))
     assert base.dn == BASE
-    with pytest.raises(DirectoryRefused) as refused:
+    with pytest.raises(DirectoryErrorResult) as refused:
         await connection.bind(ANN, "wrong")
     assert refused.value.code == 49
-    with pytest.raises(DirectoryRefused):
+    with pytest.raises(DirectoryErrorResult):
         await connection.search(look_for("(cn=a)", base="dc=elsewhere"))
     await connection.bind_anonymously()
     assert await connection.search(look_for("(cn=ann)"))
@@ -62,7 +62,7 @@ async def test_pages(connection, monkeypatch):
     wanted = look_for("(member=*)", page_size=7, base=f"ou=more,{BASE}")
     assert len({found.dn for found in await connection.search(wanted)}) == 30
     assert len(await connection.search(look_for("(member=*)", base=f"ou=more,{BASE}"))) == 30
-    with pytest.raises(DirectoryRefused) as refused:
+    with pytest.raises(DirectoryErrorResult) as refused:
         await connection.search(look_for("(member=*)", entries_max=2))
     assert refused.value.code == 4
     monkeypatch.setattr(module, "ENTRIES_MAX", 8)
@@ -104,7 +104,7 @@ async def test_long_lists_of_values_are_read_to_their_end(scripted, monkeypatch)
 async def test_references_to_other_servers_are_not_followed(connection):
     found = await connection.search(look_for("(|(ou=away)(ou=more))", "ou"))
     assert [entry.texts("ou") for entry in found] == [["more"]]
-    with pytest.raises(DirectoryRefused) as refused:
+    with pytest.raises(DirectoryErrorResult) as refused:
         await connection.search(look_for("(cn=*)", base=f"ou=away,ou=more,{BASE}"))
     assert refused.value.code == 10
 
@@ -114,7 +114,7 @@ async def test_passwords_are_changed(slapd, connection):
     await connection.bind(account, "svc2-pw")
     await connection.set_password(account, "another ß")
     await connection.bind(account, "another ß")
-    with pytest.raises(DirectoryRefused):
+    with pytest.raises(DirectoryErrorResult):
         await connection.set_password(ANN, "x")
     await connection.bind(ADMIN, ADMIN_PASSWORD)
     await connection.replace(account, "userPassword", b"svc2-pw")
@@ -181,7 +181,7 @@ async def test_a_closed_connection_is_gone(scripted):
     async with scripted(message(1, success(0x61))) as port:
         made = await Connection.open("127.0.0.1", port, None, 5)
         await made.bind("cn=a", "b")
-        with pytest.raises(DirectoryGone):
+        with pytest.raises(DirectoryDisconnected):
             await made.bind("cn=a", "b")
         assert not made.is_open
         await end(made)

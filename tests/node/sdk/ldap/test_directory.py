@@ -8,7 +8,7 @@ from support.slapd import PEOPLE
 
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.ldap import directory as module
-from strongroom_node.sdk.ldap.connection import DirectoryGone, DirectoryRefused
+from strongroom_node.sdk.ldap.connection import DirectoryDisconnected, DirectoryErrorResult
 from strongroom_node.sdk.ldap.directory import Directory, Unreachable
 from strongroom_node.sdk.ldap.settings import Settings
 
@@ -46,7 +46,7 @@ async def refused(connection):
 async def test_connections_are_used_again(make, monkeypatch):
     directory = make()
     first = await directory.run(same)
-    with pytest.raises(DirectoryRefused):
+    with pytest.raises(DirectoryErrorResult):
         await directory.run(refused)
     assert await directory.run(same) is first
     others = await asyncio.gather(*(directory.run(same) for _ in range(12)))
@@ -68,7 +68,7 @@ async def test_one_that_was_closed_meanwhile_is_replaced(make, scripted):
         directory = make(url=f"ldap://127.0.0.1:{port}")
         first = await directory.run(same)
         assert await directory.run(same) is not first
-        with pytest.raises(DirectoryGone):
+        with pytest.raises(DirectoryDisconnected):
             await directory.run(twice)
 
 

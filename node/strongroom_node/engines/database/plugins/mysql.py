@@ -28,7 +28,7 @@ from strongroom_node.engines.database.plugins.port import (
 )
 from strongroom_node.engines.database.plugins.tls import client_context
 from strongroom_node.engines.database.statements import MYSQL, Statement, quoted
-from strongroom_node.sdk.errors import SystemAway, SystemRefused, Unavailable
+from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
 _AWAY: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
@@ -153,7 +153,7 @@ class MySQLSession:
             await self._run(change, change.statements[count:])
             await self._rest()
         except (StatementRefused, Unavailable) as error:
-            if isinstance(error, SystemAway):
+            if isinstance(error, SystemUnreachable):
                 raise
             if change.rollback:
                 self._may_have_state = True
@@ -325,12 +325,12 @@ class MySQL:
             try:
                 with _translate_errors(username=username):
                     await connection.open()
-            except (OSError, SystemAway):
+            except (OSError, SystemUnreachable):
                 if number == len(address.hosts):
                     raise
             else:
                 return MySQLSession(connection, is_mariadb="mariadb" in connection.get_server_info().lower())
-        raise SystemAway("no host is configured")
+        raise SystemUnreachable("no host is configured")
 
 
 class LegacyMySQL(MySQL):
@@ -385,7 +385,7 @@ def _translate_errors(change: Change | None = None, username: str = "") -> Itera
     except Error as error:
         raised = error.__cause__ if isinstance(error.__cause__, OSError) else _convert_error(error, change, username)
     except (RuntimeError, AttributeError):
-        raised = SystemAway("the connection was lost")  # the driver accessed a stream it had already closed
+        raised = SystemUnreachable("the connection was lost")  # the driver accessed a stream it had already closed
     if raised is not None:
         raise raised
 
@@ -395,9 +395,9 @@ def _convert_error(error: Error, change: Change | None, username: str) -> Except
     asked = change or Change(username)
     text = f"Error {code}: {cleaned(said, asked.written, (asked.username, username), asked.secrets)}"
     if code in _AWAY:
-        return SystemAway(text)
+        return SystemUnreachable(text)
     if code in _USER_LIMITS:
         return ConnectionLimitReached(text)
     if username:
-        return PasswordWrong(text) if code == _WRONG_PASSWORD else SystemRefused(text)
+        return PasswordWrong(text) if code == _WRONG_PASSWORD else SystemRejected(text)
     return Unavailable(text) if code in _BUSY else StatementRefused(text)

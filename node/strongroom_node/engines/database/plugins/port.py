@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from strongroom_node.engines.database.statements import Dialect, Statement
-from strongroom_node.sdk.errors import BadRequest, SystemAway, SystemRefused
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 SILENCE_SECONDS: Final = 5
 """Idle timeout after which the database aborts an open change. It is also the timeout for one statement."""
@@ -20,11 +20,11 @@ class PartlyApplied(BadRequest):
     """The database rejected a statement, and earlier statements of the change may be committed."""
 
 
-class PasswordWrong(SystemRefused):
+class PasswordWrong(SystemRejected):
     """The database rejected the login's credentials. MySQL reports a wrong host or certificate in the same way."""
 
 
-class ConnectionLimitReached(SystemAway):
+class ConnectionLimitReached(SystemUnreachable):
     """The database accepted the password, but the user has no connections left."""
 
 
@@ -119,7 +119,7 @@ class Session(Protocol):
     """An open session. Each change starts with `begin` and ends with one of the other methods.
 
     The methods raise StatementRefused if nothing was applied. After any other error the session is dropped: OSError and
-    SystemAway mean that the database is unreachable, and Unavailable means a timeout or a lock conflict.
+    SystemUnreachable mean that the database is unreachable, and Unavailable means a timeout or a lock conflict.
     """
 
     @property
@@ -188,4 +188,4 @@ class Plugin(Protocol):
         """Fill in the placeholders, using `verifier` instead of the password where the database accepts one."""
 
     async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> Session:
-        """Log in. Raises SystemRefused if the database rejects the login."""
+        """Log in. Raises SystemRejected if the database rejects the login."""

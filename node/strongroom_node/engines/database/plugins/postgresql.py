@@ -27,7 +27,7 @@ from strongroom_node.engines.database.plugins.port import (
 from strongroom_node.engines.database.plugins.postgresql_revocation import Revocation
 from strongroom_node.engines.database.plugins.tls import client_context
 from strongroom_node.engines.database.statements import POSTGRESQL, Statement, quoted
-from strongroom_node.sdk.errors import SystemAway, SystemRefused, Unavailable
+from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 
 # Classes and codes of https://www.postgresql.org/docs/current/errcodes-appendix.html
 _AWAY: Final = ("08", "53", "57P0", "25P03")
@@ -200,7 +200,7 @@ class PostgreSQLSession:
         statements = [text for removal in removals for text in (restore, *removal.change.statements)]
         try:
             await self.finish([*statements, _RESET], change=_combine_removals(removals))
-        except SystemAway:
+        except SystemUnreachable:
             raise
         except (StatementRefused, Unavailable) as error:
             return error
@@ -306,7 +306,7 @@ def _errors(change: Change | None = None, username: str = "") -> Iterator[None]:
     except PostgresError as error:
         raised = _convert_error(error, change, username)
     except (InterfaceError, InternalClientError, asyncio.IncompleteReadError) as error:
-        raised = SystemAway(type(error).__name__)
+        raised = SystemUnreachable(type(error).__name__)
     if raised is not None:
         raise raised
 
@@ -332,7 +332,7 @@ def _convert_error(error: PostgresError, change: Change | None, username: str) -
     if username and (refusal := _classify_login_error(error, said)):
         return refusal(text)
     if _is_unreachable(error):
-        return SystemAway(text)
+        return SystemUnreachable(text)
     if code in _BUSY:
         return Unavailable(text)
     return StatementRefused(text)
@@ -344,7 +344,7 @@ def _classify_login_error(error: PostgresError, message: str) -> type[Exception]
     if code == _WRONG_PASSWORD or (is_pooler and _POOLER_WRONG_PASSWORD.search(message)):
         return PasswordWrong
     if code.startswith(_REFUSED) or (is_pooler and _POOLER_REFUSED.search(message)):
-        return SystemRefused
+        return SystemRejected
     if code == _TOO_MANY_CONNECTIONS and error.server_source_function == _ROLE_LIMIT_FUNCTION:
         return ConnectionLimitReached
     return None

@@ -20,7 +20,7 @@ from strongroom_node.engines.database.plugins import postgresql_catalog as catal
 from strongroom_node.engines.database.plugins.port import Removal, StatementRefused
 from strongroom_node.engines.database.plugins.postgresql_catalog import User
 from strongroom_node.engines.database.statements import quoted
-from strongroom_node.sdk.errors import RequestError, SystemAway, Unavailable
+from strongroom_node.sdk.errors import RequestError, SystemUnreachable, Unavailable
 
 SESSION_EXIT_SECONDS: Final = 2.0
 """How long terminated sessions get to drop their temporary objects and exit."""
@@ -132,7 +132,7 @@ class Revocation:
     async def _try_statements(self, statements: Sequence[str], ending: str = "COMMIT") -> RequestError | None:
         try:
             await self._session.finish(statements, ending)
-        except SystemAway:
+        except SystemUnreachable:
             raise
         except (StatementRefused, Unavailable) as error:
             return error

@@ -6,7 +6,7 @@ from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc.records import ANY, Assignment, Client
 from strongroom_node.engines.identity.oidc.stored import ASSIGNMENTS
 from strongroom_node.sdk.fields import StringList, Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 
 
 def may_log_in(engine: IdentityEngine, entity_id: str, client: Client) -> bool:
@@ -31,7 +31,7 @@ PATHS = ASSIGNMENTS.paths(
         "group_ids": StringList("Ids of groups whose members may log in."),
     },
     describe=msgspec.structs.asdict,
-    decide=lambda before, request: updated(before or Assignment(), request),
+    decide=lambda before, request: apply_request_fields(before or Assignment(), request),
     help="Say who may log in at clients.",
     list_help="List the names of assignments.",
 )

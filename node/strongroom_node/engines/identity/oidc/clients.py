@@ -10,7 +10,7 @@ from strongroom_node.engines.identity.oidc.records import DAY, Client
 from strongroom_node.engines.identity.oidc.stored import ALLOW_ALL, CLIENT_IDS, CLIENTS, DEFAULT
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.crypto.entropy import random_base62
@@ -42,7 +42,7 @@ def _update_client(before: Client | None, request: Request) -> Client:
         if request.fields.get(fixed, getattr(client, fixed)) != getattr(client, fixed):
             raise BadRequest(f"{fixed} modification is not allowed")
     ttls = {name: int(request.fields[name]) for name in ("id_token_ttl", "access_token_ttl") if request.has(name)}
-    return updated(client, request, **ttls)
+    return apply_request_fields(client, request, **ttls)
 
 
 def _create_client(kind: str, key: str) -> Client:

@@ -15,7 +15,7 @@ from strongroom_node.engines.identity.oidc.stored import CLIENTS, OPENID, PROVID
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing, plain
 
@@ -32,7 +32,7 @@ def issuer(engine: IdentityEngine, name: str, provider: Provider) -> str:
 
 def _update_provider(before: Provider | None, request: Request) -> Provider:
     """Return the provider updated with the request's fields. Raise BadRequest for an invalid issuer."""
-    provider = updated(before or Provider(), request)
+    provider = apply_request_fields(before or Provider(), request)
     return Provider(
         issuer=checked_issuer(provider.issuer),
         allowed_client_ids=tuple(dict.fromkeys(provider.allowed_client_ids)),

@@ -10,7 +10,7 @@ from strongroom_node.engines.identity.oidc.records import Scope
 from strongroom_node.engines.identity.oidc.stored import OPENID, SCOPES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
 _SCOPE_NAME: Final = re.compile(r"[\x21\x23-\x5b\x5d-\x7e]+")
@@ -26,7 +26,7 @@ def _update_scope(before: Scope | None, request: Request) -> Scope:
         raise BadRequest("a scope is named by printable ASCII characters without space, quote and backslash")
     text = template.decoded(request.get("template", before.template))
     template.check(text)
-    return updated(before, request, template=text)
+    return apply_request_fields(before, request, template=text)
 
 
 PATHS = SCOPES.paths(

@@ -14,7 +14,7 @@ from strongroom_node.engines.identity.oidc.stored import CONFIG, KEYS, ROLES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, plain
 from strongroom_storage.crypto.entropy import random_base62
@@ -43,7 +43,7 @@ async def write_role(engine: IdentityEngine, request: Request) -> Response | Non
 def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Role(key="", client_id=random_base62(_CLIENT_ID_CHARACTERS))
-    role = updated(
+    role = apply_request_fields(
         before,
         request,
         client_id=request.fields.get("client_id") or before.client_id,

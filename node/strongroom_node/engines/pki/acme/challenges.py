@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.records import Config, Identifier
 from strongroom_node.engines.pki.acme.targets import may_connect
 from strongroom_node.engines.pki.names import read_address
-from strongroom_node.sdk.certificates import UNREADABLE, readable
+from strongroom_node.sdk.certificates import UNREADABLE, ensure_parsed
 from strongroom_node.sdk.encoding import encode_base64url
 from strongroom_node.sdk.loading import load
 
@@ -258,7 +258,7 @@ async def _validate_tls_alpn_01(name: str, proof: Proof, config: Config) -> None
 
 def _is_challenge_certificate(der: bytes, name: str, proof: Proof) -> bool:
     try:
-        extensions: Any = readable(x509.load_der_x509_certificate(der)).extensions
+        extensions: Any = ensure_parsed(x509.load_der_x509_certificate(der)).extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         found = extensions.get_extension_for_oid(_PROOF)
         digest = bytes(asn1.decode_der(asn1.TLV, found.value.value).data)

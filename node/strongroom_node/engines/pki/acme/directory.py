@@ -15,9 +15,9 @@ from strongroom_node.sdk.cidr import parse_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, StringList, Text
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.records import updated
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.crypto.entropy import random_bytes
 
 HEADERS: Final = ("Link", "Location", "Replay-Nonce")
@@ -44,7 +44,7 @@ async def read_directory(engine: PKIEngine, request: Request) -> Response | None
     needs_binding = config_of(engine).eab_policy != "not-required"
     document: dict[str, Any] = {name: f"{base}/{path}" for name, path in names.items()}
     document["meta"] = {"externalAccountRequired": needs_binding}
-    return Response(raw=Answer(200, msgspec.json.encode(document)))
+    return Response(raw=EncodedResponse(200, msgspec.json.encode(document)))
 
 
 async def read_nonce(engine: PKIEngine, request: Request) -> Response | None:
@@ -64,7 +64,7 @@ def _build_nonce_response(engine: PKIEngine, request: Request, status: int) -> R
         "Cache-Control": "no-store",
         "Link": f'<{base}/directory>;rel="index"',
     }
-    return Response(raw=Answer(status, content_type=""), headers=headers)
+    return Response(raw=EncodedResponse(status, content_type=""), headers=headers)
 
 
 # --- settings
@@ -84,7 +84,9 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
     def decide(before: Config | None, asked: Request) -> Config:
         before = before or Config()
-        return _validate_config(engine, updated(before, asked, max_ttl=int(asked.get("max_ttl", before.max_ttl))))
+        return _validate_config(
+            engine, apply_request_fields(before, asked, max_ttl=int(asked.get("max_ttl", before.max_ttl)))
+        )
 
     config = await CONFIG.change(engine, request, decide)
     with engine.view.transaction() as tx:

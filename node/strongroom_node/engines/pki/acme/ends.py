@@ -19,7 +19,7 @@ from strongroom_node.engines.pki.serials import serial_key
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 REASONS: Final = frozenset({0, 1, 3, 4, 5})
 """The reason codes that a subscriber may give (RFC 5280, section 5.3.1). CA compromise is not one of them."""
@@ -72,4 +72,4 @@ async def renewal_info(engine: PKIEngine, request: Request) -> Response:
     if engine.view.index_of(REVOKED + serial_key(found[0].serial_number)):
         start, end = begins, begins + 1
     window = {"suggestedWindow": {"start": shown_moment(start), "end": shown_moment(end)}}
-    return Response(raw=Answer(200, msgspec.json.encode(window)), headers={"Retry-After": "21600"})
+    return Response(raw=EncodedResponse(200, msgspec.json.encode(window)), headers={"Retry-After": "21600"})

@@ -34,10 +34,10 @@ from strongroom_node.engines.pki.lifetimes import NOT_AFTER_BOUNDS, Wish, read_m
 from strongroom_node.engines.pki.names import is_host, written_address
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.serials import serial_key
-from strongroom_node.sdk.certificates import pem
+from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.crypto.entropy import random_base62, random_bytes
 
 IDENTIFIERS_MAX: Final = 100
@@ -234,7 +234,7 @@ async def finalize(call: Call) -> Response:
 async def _read_csr(call: Call, order: Order) -> CSR:
     """Parse the CSR, which must contain exactly the order's identifiers. Raises Problem."""
     try:
-        text = pem("CERTIFICATE REQUEST", decode_base64url(str(call.data.get("csr", ""))))
+        text = encode_pem("CERTIFICATE REQUEST", decode_base64url(str(call.data.get("csr", ""))))
     except Base64Invalid:
         raise Problem("badCSR", "csr is no base64url") from None
     try:
@@ -264,5 +264,5 @@ async def read_certificate(call: Call) -> Response:
     stored = pki_records.decode_certificate(packed)
     known = stored.issuer in call.engine.issuers().names
     above = chain_of(call.engine, call.engine.issuer(stored.issuer)) if known else []
-    text = "\n".join([pem("CERTIFICATE", stored.certificate), *above]) + "\n"
-    return Response(raw=Answer(200, text.encode(), "application/pem-certificate-chain"), headers=headers(call))
+    text = "\n".join([encode_pem("CERTIFICATE", stored.certificate), *above]) + "\n"
+    return Response(raw=EncodedResponse(200, text.encode(), "application/pem-certificate-chain"), headers=headers(call))

@@ -16,7 +16,7 @@ from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.path import Handler
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Answer, Response
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
@@ -105,12 +105,12 @@ def signed(work: Work, *, with_key: bool = False) -> Handler:
 def refusal(engine: PKIEngine, problem: Problem) -> Response:
     """Build the error response for a problem. It includes a new nonce, so that the client can retry immediately."""
     body = msgspec.json.encode(problem.document())
-    return Response(raw=Answer(problem.status, body, TYPE), headers={"Replay-Nonce": new_nonce(engine)})
+    return Response(raw=EncodedResponse(problem.status, body, TYPE), headers={"Replay-Nonce": new_nonce(engine)})
 
 
 def answer(call: Call, document: dict[str, Any], status: int = 200, location: str = "") -> Response:
     """Build a JSON response for an ACME object."""
-    return Response(raw=Answer(status, msgspec.json.encode(document)), headers=headers(call, location))
+    return Response(raw=EncodedResponse(status, msgspec.json.encode(document)), headers=headers(call, location))
 
 
 def headers(call: Call, location: str = "") -> dict[str, str]:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address
 from typing import Final
 
-from strongroom_node.sdk.cidr import address_in, parse_blocks
+from strongroom_node.sdk.cidr import is_address_allowed, parse_blocks
 
 _TRANSLATED: Final = (IPv6Network("64:ff9b::/96"), IPv6Network("64:ff9b:1::/48"))
 """NAT64 prefixes, which embed IPv4 addresses (RFC 6052, RFC 8215)."""
@@ -32,11 +32,11 @@ def may_connect(
     except ValueError:
         return False
     excluded = parse_blocks(excluded)
-    if excluded and any(address_in(str(each), excluded) for each in _expand_embedded_ipv4(found)):
+    if excluded and any(is_address_allowed(str(each), excluded) for each in _expand_embedded_ipv4(found)):
         return False
-    if not address_in(str(found), parse_blocks(permitted)):
+    if not is_address_allowed(str(found), parse_blocks(permitted)):
         return False
-    if allowed and address_in(str(found), allowed):
+    if allowed and is_address_allowed(str(found), allowed):
         return True
     return not any(_is_restricted(each) for each in _expand_embedded_ipv4(found))
 

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
-from strongroom_node.sdk.web import WebAnswer, WebFailed, ask
+from strongroom_node.sdk.web import WebFailed, WebResponse, send_request
 
 CONFIRM_SECONDS_MAX: Final = 55.0
 """Time allowed for a user to confirm on a device. CLI clients time out after a minute."""
@@ -27,7 +27,7 @@ class Ask(Protocol):
         headers: Mapping[str, str] | None = None,
         body: bytes | None = None,
         seconds: float = ...,
-    ) -> WebAnswer:
+    ) -> WebResponse:
         """Send the request and return the response. Raise WebFailed if it fails."""
         ...
 
@@ -37,7 +37,7 @@ class Outside:
     """The clock, HTTP client and sleep function that MFA services use."""
 
     now: Callable[[], float] = time.time
-    ask: Ask = ask
+    ask: Ask = send_request
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
 
 
@@ -68,7 +68,7 @@ def member(value: Any, *names: str) -> Any:
     return value
 
 
-def require_success(answer: WebAnswer) -> Any:
+def require_success(answer: WebResponse) -> Any:
     """Return the JSON body of a 2xx response. Raise WebFailed for any other response."""
     if not 200 <= answer.status < 300:
         raise WebFailed(f"the service answered with status {answer.status}")

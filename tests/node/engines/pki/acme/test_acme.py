@@ -27,7 +27,7 @@ from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.records import ACCOUNTS, Config
 from strongroom_node.engines.pki.certifying import issuing_by
 from strongroom_node.engines.pki.lifetimes import shown_moment
-from strongroom_node.sdk.certificates import pem_blocks
+from strongroom_node.sdk.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.records import Records
 
@@ -211,7 +211,7 @@ async def test_a_csr_may_use_sha1_but_no_unproved_type_of_san(client):
     await prove(client, order)
     sha1 = {"algorithm": "06072a8648ce3d0401", "arguments": (ec.ECDSA(SHA1()),)}
     for variant, expected in ((CSR_VARIANTS["ediPartyName"], 400), (sha1, 200)):
-        csr = b64(pem_blocks(build_lax_csr(**variant))[0].der)
+        csr = b64(parse_pem_blocks(build_lax_csr(**variant))[0].der)
         assert (await client.post(order["finalize"], {"csr": csr}))[0] == expected
 
 
