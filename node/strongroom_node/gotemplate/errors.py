@@ -1,0 +1,37 @@
+"""The errors of templates. No message contains a value that the template computed, because it may be a secret."""
+
+from collections.abc import Collection, Hashable
+from typing import Final
+
+REDACTED: Final = "[redacted]"
+
+
+class TemplateError(ValueError):
+    """A template cannot be parsed or evaluated. As in Go, lines count from 1, and columns are bytes counted from 0."""
+
+    def __init__(self, message: str, name: str, source: str = "", offset: int = 0) -> None:
+        line_start = source.rfind("\n", 0, offset) + 1
+        self.message = message
+        self.name = name
+        self.line = source.count("\n", 0, offset) + 1
+        self.column = len(source[line_start:offset].encode(errors="replace"))
+        self.used: tuple[Hashable, ...] = ()
+        """The dependencies that were used before the failure, if the caller's functions track any."""
+        super().__init__(f"template: {name}:{self.line}:{self.column}: {message}")
+
+
+class FunctionError(Exception):
+    """A function rejects its arguments. Each `{}` in the message stands for one of the values.
+
+    Never format a value into the message itself: the evaluator shows only those that are literals of the template.
+    """
+
+    def __init__(self, message: str, *values: object) -> None:
+        super().__init__(message)
+        self._values = values
+
+    def format_message(self, literals: Collection[object]) -> str:
+        """Return the message, with every value redacted that is not one of these literals."""
+        *parts, last = str(self).split("{}", len(self._values))
+        shown = (value if value in literals else REDACTED for value in self._values)
+        return "".join(f"{part}{value}" for part, value in zip(parts, shown, strict=True)) + last

@@ -1,0 +1,330 @@
+"""Evaluates a syntax tree, with Go's semantics and error messages."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum, auto
+from itertools import chain, repeat
+from typing import Any, Final, NamedTuple
+
+from strongroom_node.gotemplate.errors import FunctionError, TemplateError
+from strongroom_node.gotemplate.formatting import format_printable
+from strongroom_node.gotemplate.limits import BYTES_PER_STEP, DEPTH_MAX, Budget, check_size
+from strongroom_node.gotemplate.literals import quote
+from strongroom_node.gotemplate.nodes import (
+    Action,
+    Block,
+    Body,
+    Command,
+    Identifier,
+    Literal,
+    Node,
+    Operand,
+    Pipeline,
+    Selector,
+    TemplateCall,
+    Text,
+    Tree,
+)
+from strongroom_node.gotemplate.signatures import ANY, Function, convert_argument, convert_literal, read_signature
+from strongroom_node.gotemplate.values import (
+    Channel,
+    IntList,
+    NilPointer,
+    StringList,
+    StringMap,
+    Struct,
+    find_method,
+    from_bytes,
+    is_integer,
+    name_type,
+    sort_items,
+    to_bytes,
+)
+
+
+class MissingKey(Enum):
+    """Go's option `missingkey`: what `.name` is if a map has no such key."""
+
+    ZERO = auto()
+    """The zero value of the map's elements. Nil prints as `<no value>`, and a field of it is an error."""
+    ERROR = auto()
+
+
+class _Interface(NamedTuple):
+    """An element of a collection of `interface {}`. Go names that type in errors, and a nil one has no fields."""
+
+    value: Any
+
+
+class _Call(NamedTuple):
+    """The arguments of a command: its other operands, and the previous stage's result if there is one."""
+
+    operands: Sequence[Operand] = ()
+    piped: tuple[Any, ...] = ()
+
+
+_NO_ARGUMENTS: Final = _Call()
+
+
+def _unwrap(value: Any) -> Any:
+    return value.value if type(value) is _Interface else value
+
+
+def _wrap_element(collection: object, element: Any) -> Any:
+    return element if isinstance(collection, (StringList, StringMap, IntList)) else _Interface(element)
+
+
+class Evaluator:
+    """One evaluation of a tree. `and` and `or` stop at the argument that decides, so they are implemented here."""
+
+    def __init__(
+        self, tree: Tree, functions: Mapping[str, Function], budget: Budget, missing_key: MissingKey = MissingKey.ZERO
+    ) -> None:
+        self._tree = tree
+        self._functions = functions
+        self._budget = budget
+        self._missing_key = missing_key
+        self._output = bytearray()
+        self._scopes: list[dict[str, Any]] = []
+        self._depth = 0
+        # Where an error is reported. A failure leaves these as they are, so nothing restores them in `finally`.
+        self._template_name = ""
+        self._node: Node = Text(0, "")
+        self._pipeline: Pipeline | None = None
+
+    def render(self, data: object = None) -> str:
+        """Evaluate the main template with this value as the dot. Raises TemplateError."""
+        try:
+            return self.render_template("", data)
+        except FunctionError as error:
+            commands = self._pipeline.commands if self._pipeline else ()
+            literals = [node.value for command in commands for node in command.operands if isinstance(node, Literal)]
+            message = f"executing {quote(self._template_name)} at <{self._node}>: {error.format_message(literals)}"
+        raise TemplateError(message, self._tree.name, self._tree.source, self._node.offset)
+
+    def render_template(self, name: str, data: object) -> str:
+        """Evaluate a defined template into a string. Functions may call this during `render`; raises FunctionError."""
+        if name not in self._tree.templates:
+            raise FunctionError('template: no template "{}" associated with template ""', name)
+        outer_output, self._output = self._output, bytearray()
+        self._run_template(name, data)
+        output, self._output = self._output, outer_output
+        return from_bytes(bytes(output))
+
+    def _visit(self, node: Node) -> None:
+        self._node = node
+        self._budget.spend(1)
+
+    def _descend(self) -> None:
+        self._depth += 1
+        if self._depth > DEPTH_MAX + 1:  # the main template is the first level
+            raise FunctionError(f"exceeded maximum template depth ({DEPTH_MAX})")
+
+    def _write(self, text: str) -> None:
+        self._output += to_bytes(text)
+        if len(self._output) > self._budget.output_bytes_max:
+            raise FunctionError(f"the output is larger than {self._budget.output_bytes_max >> 20} MiB")
+
+    def _run_template(self, name: str, dot: Any) -> None:
+        self._descend()
+        outer_name, outer_scopes = self._template_name, self._scopes
+        self._template_name, self._scopes = name, [{"$": dot}]
+        self._run_body(self._tree.templates[name], dot)
+        self._template_name, self._scopes = outer_name, outer_scopes
+        self._depth -= 1
+
+    def _run_body(self, body: Body, dot: Any) -> str:
+        """Run statements. Return "break" or "continue" if one of those ended the body, otherwise ""."""
+        for node in body:
+            self._visit(node)
+            if isinstance(node, Text):
+                self._write(node.text)
+            elif isinstance(node, Action):
+                self._run_action(node, dot)
+            elif isinstance(node, Block):
+                if jump := self._run_block(node, dot):
+                    return jump
+            elif isinstance(node, TemplateCall):
+                if node.name not in self._tree.templates:
+                    raise FunctionError(f"template {quote(node.name)} not defined")
+                self._run_template(node.name, node.pipeline and self._evaluate_pipeline(node.pipeline, dot))
+            else:
+                return node.keyword
+        return ""
+
+    def _run_action(self, action: Action, dot: Any) -> None:
+        value = self._evaluate_pipeline(action.pipeline, dot)
+        if action.pipeline.variables:
+            return
+        self._node = action
+        if isinstance(value, Channel):
+            raise FunctionError(f"can't print {action} of type {value.go_type}")
+        if not isinstance(value, str):
+            self._budget.spend_on(value)
+        self._write(format_printable(value))
+
+    def _run_block(self, block: Block, dot: Any) -> str:
+        self._scopes.append({})
+        value = self._evaluate_pipeline(block.pipeline, dot)
+        self._descend()
+        if block.keyword == "range":
+            jump = self._run_range(block, value, dot)
+        elif value:
+            jump = self._run_body(block.body, value if block.keyword == "with" else dot)
+        else:
+            jump = self._run_body(block.otherwise, dot)
+        self._depth -= 1
+        self._scopes.pop()
+        return jump
+
+    def _run_range(self, block: Block, collection: Any, dot: Any) -> str:
+        names = block.pipeline.variables
+        is_empty = True
+        for key, element in self._iterate(collection, block.pipeline):
+            is_empty = False
+            self._visit(block)
+            for name, value in zip(names, (key, element)[-len(names) :], strict=False):
+                self._find_scope(name)[name] = value
+            self._scopes.append({})
+            jump = self._run_body(block.body, element)
+            self._scopes.pop()
+            if jump == "break":
+                break
+        jump = self._run_body(block.otherwise, dot) if is_empty else ""
+        return "" if jump == "break" else jump  # as in Go, a `break` after `else` ends only this range
+
+    def _iterate(self, collection: Any, pipeline: Pipeline) -> Iterable[tuple[Any, Any]]:
+        if isinstance(collection, dict):
+            self._budget.spend(len(collection))
+            return ((key, _wrap_element(collection, element)) for key, element in sort_items(collection))
+        if isinstance(collection, list):
+            return enumerate(_wrap_element(collection, element) for element in collection)
+        if isinstance(collection, Channel):
+            return enumerate(collection.values)
+        if collection is None:
+            return ()
+        self._pipeline = pipeline
+        if not is_integer(collection):
+            raise FunctionError("range can't iterate over {}", collection)
+        if len(pipeline.variables) > 1:
+            raise FunctionError("can't use {} to iterate over more than one variable", collection)
+        return enumerate(map(type(collection), range(collection)))
+
+    def _find_scope(self, name: str) -> dict[str, Any]:
+        for scope in self._scopes[::-1]:
+            if name in scope:
+                return scope
+        raise FunctionError(f"undefined variable: {name}")
+
+    def _evaluate_pipeline(self, pipeline: Pipeline, dot: Any) -> Any:
+        outer_pipeline, self._pipeline = self._pipeline, pipeline
+        self._node = pipeline
+        piped: tuple[Any, ...] = ()
+        for command in pipeline.commands:
+            call = _Call(command.operands[1:], piped)
+            piped = (_unwrap(self._evaluate_operand(command.operands[0], dot, call, command)),)
+        for name in pipeline.variables:
+            (self._find_scope(name) if pipeline.is_assignment else self._scopes[-1])[name] = piped[0]
+        self._pipeline = outer_pipeline
+        return piped[0]
+
+    def _evaluate_operand(self, node: Operand, dot: Any, call: _Call, command: Command | None = None) -> Any:
+        if isinstance(node, Pipeline):
+            self._reject_arguments(node, call)
+            self._descend()
+            value = self._evaluate_pipeline(node, dot)
+            self._depth -= 1
+            return value
+        self._visit(node)
+        if isinstance(node, Selector):
+            return self._evaluate_selector(node, dot, call)
+        if isinstance(node, Identifier):
+            return self._call_function(self._functions[node.name], node.name, command or node, dot, call)
+        self._reject_arguments(node, call)
+        if node.value is None:
+            raise FunctionError("nil is not a command")
+        return convert_literal(node, ANY)
+
+    @staticmethod
+    def _reject_arguments(node: Operand, call: _Call) -> None:
+        if call.operands or call.piped:
+            raise FunctionError(f"can't give argument to non-function {node}")
+
+    def _evaluate_selector(self, node: Selector, dot: Any, call: _Call) -> Any:
+        if isinstance(node.base, str):
+            value = self._find_scope(node.base)[node.base] if node.base else dot
+        else:
+            value = self._evaluate_operand(node.base, dot, _NO_ARGUMENTS)
+        if not node.names:
+            self._reject_arguments(node, call)
+            return value
+        self._budget.spend(len(node.names) - 1)
+        for name in node.names[:-1]:
+            value = self._select(value, name, node, dot, _NO_ARGUMENTS)
+        return self._select(value, node.names[-1], node, dot, call)
+
+    def _select(self, receiver: Any, name: str, node: Selector, dot: Any, call: _Call) -> Any:
+        """Return a field or a map's element, or call a method."""
+        if receiver is None:
+            if self._missing_key is MissingKey.ERROR:
+                raise FunctionError(f"nil data; no entry for key {quote(name)}")
+            return None
+        value, has_arguments = _unwrap(receiver), bool(call.operands or call.piped)
+        if isinstance(value, dict):
+            if has_arguments:
+                raise FunctionError(f"{name} is not a method but has arguments")
+            if name not in value and self._missing_key is MissingKey.ERROR:
+                raise FunctionError(f"map has no entry for key {quote(name)}")
+            return _wrap_element(value, value.get(name, "" if isinstance(value, StringMap) else None))
+        if method := find_method(value, name):
+            return self._call_function(method, name, node, dot, call)
+        if isinstance(value, Struct) and name in value.fields and name[0].isupper():
+            if has_arguments:
+                raise FunctionError(f"{name} has arguments but cannot be invoked as function")
+            return value.fields[name]
+        go_type = name_type(value) if value is receiver else ANY
+        if value is None or isinstance(value, NilPointer):
+            raise FunctionError(f"nil pointer evaluating {go_type}.{name}")
+        raise FunctionError(f"can't evaluate field {name} in type {go_type}")
+
+    def _evaluate_argument(self, node: Operand, go_type: str, dot: Any) -> Any:
+        self._visit(node)
+        if isinstance(node, Literal):
+            return convert_literal(node, go_type)
+        value = self._evaluate_operand(node, dot, _NO_ARGUMENTS)
+        if type(value) is _Interface and value.value is None and go_type != ANY:
+            raise FunctionError(f"wrong type for value; expected {go_type}; got {ANY}")
+        return convert_argument(_unwrap(value), go_type)
+
+    def _call_function(self, function: Function, name: str, node: Node, dot: Any, call: _Call) -> Any:
+        fixed, variadic, is_shallow = read_signature(function)
+        count = len(call.operands) + len(call.piped)
+        if variadic and count < len(fixed):
+            raise FunctionError(f"wrong number of args for {name}: want at least {len(fixed)} got {len(call.operands)}")
+        if not variadic and count != len(fixed):
+            raise FunctionError(f"wrong number of args for {name}: want {len(fixed)} got {count}")
+        go_types = chain(fixed, repeat(variadic))
+        arguments = []
+        for operand in call.operands:
+            arguments.append(self._evaluate_argument(operand, next(go_types), dot))
+            if name in {"and", "or"} and bool(arguments[-1]) == (name == "or"):
+                return arguments[-1]
+        if call.piped:
+            arguments.append(convert_argument(call.piped[0], next(go_types)))
+        self._node = node
+        try:
+            return function(*arguments) if is_shallow else self._call_metered(function, arguments)
+        except FunctionError as error:
+            if self._node is node:  # otherwise it failed inside a template that the function rendered
+                error.args = (f"error calling {name}: {error}",)
+            raise
+
+    def _call_metered(self, function: Function, arguments: list[Any]) -> Any:
+        """Call a function at the price of its arguments, which bounds its recursion, and of what it creates."""
+        self._budget.spend_on(arguments)
+        result = function(*arguments)
+        if isinstance(result, str):
+            check_size(len(result))
+            self._budget.spend(len(result) // BYTES_PER_STEP)
+        elif isinstance(result, (list, dict)):
+            self._budget.spend_on(result)
+        return result

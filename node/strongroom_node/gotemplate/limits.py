@@ -1,0 +1,79 @@
+"""The limits that bound the time and memory of one template."""
+
+from typing import Final
+
+from strongroom_node.gotemplate.errors import FunctionError
+from strongroom_node.gotemplate.values import Struct
+
+TEMPLATE_BYTES_MAX: Final = 1 << 20
+OUTPUT_BYTES_MAX: Final = 16 << 20
+"""The limit of the output, and of each value on the way to it."""
+
+DEPTH_MAX: Final = 100
+"""Nested blocks, parentheses and template calls together; also nested data. It keeps Python's stack below 1,000."""
+
+STEPS_MAX: Final = 1_000_000
+"""About one second of CPU time."""
+
+BYTES_PER_STEP: Final = 64
+"""Data that functions read or create counts as steps, so one evaluation allocates at most 64 MB."""
+
+_ITEM_BYTES: Final = 16
+"""The size of a list item or a map entry, without its text."""
+
+
+class Budget:
+    """The steps that one evaluation may still take."""
+
+    __slots__ = ("_steps_left", "_steps_max", "output_bytes_max")
+
+    def __init__(self, steps_max: int = STEPS_MAX, output_bytes_max: int = OUTPUT_BYTES_MAX) -> None:
+        self._steps_left = self._steps_max = steps_max
+        self.output_bytes_max = output_bytes_max
+
+    def spend(self, steps: int) -> None:
+        """Deduct steps. Raises FunctionError if there are not enough."""
+        self._steps_left -= steps
+        if self._steps_left < 0:
+            raise FunctionError(f"the template takes more than {self._steps_max:,} steps")
+
+    def spend_on(self, value: object) -> None:
+        """Deduct the cost of reading a whole value. Raises FunctionError if it is too large, too deep or cyclic."""
+        self.spend(measure(value) // BYTES_PER_STEP)
+
+
+def check_size(size_bytes: int) -> None:
+    """Raise FunctionError if a value of this size is too large. Call it before allocating the value."""
+    if size_bytes > OUTPUT_BYTES_MAX:
+        raise FunctionError(f"a value is larger than {OUTPUT_BYTES_MAX >> 20} MiB")
+
+
+def check_items(count: int) -> None:
+    """Raise FunctionError if a list of this many items is too large."""
+    check_size(count * _ITEM_BYTES)
+
+
+def measure(value: object) -> int:
+    """Estimate the size of a value in bytes once it is printed, counting shared parts each time they occur."""
+    size = 0
+    level = [value]
+    for depth in range(DEPTH_MAX + 1):
+        children: list[object] = []
+        for item in level:
+            if isinstance(item, str):
+                size += len(item)
+                continue
+            if isinstance(item, list):
+                children += item
+            elif isinstance(item, dict):
+                children += item
+                children += item.values()
+            elif isinstance(item, Struct):
+                children += item.fields.values()
+            check_items(len(children))
+        size += len(children) * (_ITEM_BYTES + 2 * depth)  # indented formats add two spaces for each level
+        check_size(size)
+        if not children:
+            return size
+        level = children
+    raise FunctionError(f"a value is nested more than {DEPTH_MAX} levels deep")

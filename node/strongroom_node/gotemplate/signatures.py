@@ -1,0 +1,117 @@
+"""The Go signatures of functions, read from their Python annotations, and the conversion of arguments to them.
+
+A parameter is `str`, `int`, `bool`, `list[str]`, `list[Any]` or `dict[str, Any]`. Any other annotation accepts every
+value. `*rest` makes a function variadic.
+"""
+
+import inspect
+from collections.abc import Callable
+from functools import cache
+from typing import Any, Final, NamedTuple, TypeVar
+
+from strongroom_node.gotemplate.errors import FunctionError
+from strongroom_node.gotemplate.nodes import Literal
+from strongroom_node.gotemplate.values import (
+    INT_MAX,
+    INT_MIN,
+    NilList,
+    NilMap,
+    NilStringList,
+    Number,
+    convert_number,
+    name_type,
+)
+
+Function = Callable[..., Any]
+"""A function returns a value of `values.py`, or raises FunctionError."""
+
+ANY: Final = "interface {}"
+_STRING_LIST: Final = "[]string"
+_GO_TYPES: Final[dict[object, str]] = {
+    str: "string",
+    int: "int",
+    bool: "bool",
+    list[str]: _STRING_LIST,
+    list[Any]: "[]interface {}",
+    dict[str, Any]: "map[string]interface {}",
+}
+_NIL_VALUES: Final[dict[str, Callable[[], object]]] = {
+    ANY: lambda: None,
+    _STRING_LIST: NilStringList,
+    "[]interface {}": NilList,
+    "map[string]interface {}": NilMap,
+}
+_F = TypeVar("_F", bound=Function)
+
+
+class Signature(NamedTuple):
+    """The types of the fixed parameters and of the variadic ones ("" if there are none)."""
+
+    fixed: tuple[str, ...]
+    variadic: str
+    is_shallow: bool
+
+
+def shallow(function: _F) -> _F:
+    """Mark a function whose cost does not grow with its arguments, so that a call counts as a single step."""
+    function.__dict__["is_shallow"] = True
+    return function
+
+
+def read_signature(function: Function) -> Signature:
+    """Return the Go signature of a function or a bound method."""
+    if inspect.ismethod(function):
+        return _read_annotations(function.__func__, skip=1)
+    return _read_annotations(function, skip=0)
+
+
+@cache
+def _read_annotations(function: Function, skip: int) -> Signature:
+    fixed, variadic = [], ""
+    for parameter in list(inspect.signature(function).parameters.values())[skip:]:
+        go_type = _GO_TYPES.get(parameter.annotation, ANY)
+        if parameter.kind is parameter.VAR_POSITIONAL:
+            variadic = go_type
+        else:
+            fixed.append(go_type)
+    return Signature(tuple(fixed), variadic, getattr(function, "is_shallow", False))
+
+
+def convert_literal(literal: Literal, go_type: str) -> object:
+    """Return a literal as an argument of this type. Raises FunctionError."""
+    value = literal.value
+    if value is None:
+        if go_type not in _NIL_VALUES:
+            raise FunctionError(f"cannot assign nil to {go_type}")
+        return _NIL_VALUES[go_type]()
+    if go_type == "int" and isinstance(value, float) and value.is_integer():
+        value = int(value)
+    is_overflow = isinstance(value, int) and not INT_MIN <= value <= INT_MAX
+    if go_type == ANY and is_overflow:
+        raise FunctionError(f"{literal} overflows int")
+    if go_type in {ANY, name_type(value)} and not is_overflow:
+        return value
+    if go_type in _NIL_VALUES:
+        raise FunctionError(f"can't handle {literal} for arg of type {go_type}")
+    raise FunctionError(f"expected {'integer' if go_type == 'int' else go_type}; found {literal}")
+
+
+def convert_argument(value: Any, go_type: str) -> object:
+    """Return a value as an argument of this type. Raises FunctionError.
+
+    Unlike Go, this accepts a secret's number as a string or an integer, and its list of strings as a `[]string`.
+    """
+    if value is None:
+        if go_type not in _NIL_VALUES:
+            raise FunctionError(f"invalid value; expected {go_type}")
+        return _NIL_VALUES[go_type]()
+    if go_type in (ANY, name_type(value)):
+        return value
+    if isinstance(value, Number):
+        if go_type == "string":
+            return str(value)
+        if go_type == "int" and isinstance(number := convert_number(value), int):
+            return int(number)
+    if go_type == _STRING_LIST and isinstance(value, list) and all(isinstance(item, str) for item in value):
+        return value
+    raise FunctionError(f"wrong type for value; expected {go_type}; got {name_type(value)}")
