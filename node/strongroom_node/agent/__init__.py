@@ -1,0 +1,1 @@
+"""The agent: automatic authentication, templates, a child process and the API proxy."""

@@ -1,0 +1,79 @@
+"""Parses a template, and evaluates it against the cached values of its dependencies."""
+
+from collections import ChainMap
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from strongroom_node.agent.template.dependencies import Dependency, FileWrite
+from strongroom_node.agent.template.functions import FUNCTION_NAMES, PURE_FUNCTIONS
+from strongroom_node.agent.template.functions.external import ExternalFunctions
+from strongroom_node.agent.template.inputs import DependencyValue, Inputs, Options
+from strongroom_node.gotemplate import (
+    BUILTINS,
+    Budget,
+    Evaluator,
+    Function,
+    FunctionError,
+    MissingKey,
+    Syntax,
+    TemplateError,
+    Tree,
+    parse,
+)
+from strongroom_node.gotemplate.values import from_bytes, to_bytes
+
+_DEFAULT_OPTIONS: Final = Options()
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The outcome of one evaluation. While a dependency is missing, `output` and `writes` are empty."""
+
+    output: bytes = field(repr=False)
+    used: tuple[Dependency, ...]
+    """Every dependency in order of first use, including the missing ones."""
+    missing: tuple[Dependency, ...]
+    writes: tuple[FileWrite, ...]
+
+
+class Template:
+    """A parsed template."""
+
+    def __init__(self, tree: Tree, options: Options) -> None:
+        self._tree = tree
+        self.options = options
+
+    def evaluate(self, values: Mapping[Dependency, DependencyValue], inputs: Inputs) -> Result:
+        """Evaluate the template. Raises TemplateError, but only once no dependency is missing.
+
+        A missing value is nil, which can cause an error that the real value would not.
+        """
+        budget = Budget()
+        functions: ChainMap[str, Function] = ChainMap({}, PURE_FUNCTIONS)
+        missing_key = MissingKey.ERROR if self.options.error_on_missing_key else MissingKey.ZERO
+        evaluator = Evaluator(self._tree, functions, budget, missing_key)
+        external = ExternalFunctions(values, inputs, self.options, evaluator, budget)
+        functions.update(external.bind())
+        functions.update({name: _deny for name in self.options.function_denylist if name not in BUILTINS})
+        output = ""
+        try:
+            output = evaluator.render()
+        except TemplateError as error:
+            if not external.missing:
+                error.used = external.used
+                raise
+        if external.missing:
+            return Result(b"", external.used, external.missing, ())
+        return Result(to_bytes(output), external.used, (), tuple(external.writes))
+
+
+def _deny(*_arguments: Any) -> str:
+    raise FunctionError("function is disabled")
+
+
+def parse_template(source: str | bytes, options: Options = _DEFAULT_OPTIONS) -> Template:
+    """Parse a template. Bytes that are not UTF-8 reach the output unchanged. Raises TemplateError."""
+    text = from_bytes(source) if isinstance(source, bytes) else source
+    syntax = Syntax(options.left_delimiter or "{{", options.right_delimiter or "}}")
+    return Template(parse(text, FUNCTION_NAMES, options.name, syntax), options)

@@ -1,0 +1,210 @@
+"""The functions that depend on more than their arguments: secrets, files, the environment, the time and randomness."""
+
+import re
+from collections.abc import Mapping
+from types import MethodType
+from typing import Any, Final
+from urllib.parse import parse_qsl, unquote
+
+from strongroom_node.agent.template.dependencies import (
+    Dependency,
+    FileContents,
+    FileWrite,
+    HostAddress,
+    Pairs,
+    PKICertificate,
+    PluginOutput,
+    SecretList,
+    SecretRead,
+    SecretWrite,
+)
+from strongroom_node.agent.template.functions.scratch import Scratch
+from strongroom_node.agent.template.inputs import DependencyValue, Inputs, Options
+from strongroom_node.agent.template.responses import PEMBundle, Secret
+from strongroom_node.gotemplate import Budget, Evaluator, Function, FunctionError
+from strongroom_node.gotemplate.signatures import shallow
+from strongroom_node.gotemplate.times import RFC3339, Time
+from strongroom_node.gotemplate.values import NilStringList, StringList, Struct, to_bytes
+
+DEPENDENCIES_MAX: Final = 10_000
+"""Each dependency is a request, and each `writeToFile` a file, so a loop must not create a million of them."""
+
+
+def _parse_path(path: str, operation: str) -> str:
+    path = path.strip().strip("/")
+    if not path:
+        raise FunctionError(f'vault.{operation}: invalid format: ""')
+    return path
+
+
+def _split_query(path: str) -> tuple[str, Pairs]:
+    path, _, query = path.partition("#")[0].partition("?")
+    return unquote(path), tuple(parse_qsl(query, keep_blank_values=True))
+
+
+def _parse_pairs(arguments: tuple[str, ...]) -> Pairs:
+    data = {}
+    for argument in filter(None, arguments):
+        key, separator, value = argument.partition("=")
+        if not separator:
+            raise FunctionError('not k=v pair "{}"', argument)
+        data[key.strip()] = value.strip()
+    return tuple(sorted(data.items()))
+
+
+class ExternalFunctions:
+    """The state of one evaluation. Its methods are template functions, and record what the template uses."""
+
+    def __init__(
+        self,
+        values: Mapping[Dependency, DependencyValue],
+        inputs: Inputs,
+        options: Options,
+        evaluator: Evaluator,
+        budget: Budget,
+    ) -> None:
+        self._values = values
+        self._inputs = inputs
+        self._options = options
+        self._evaluator = evaluator
+        self._budget = budget
+        self._scratch = Scratch()
+        self._used: dict[Dependency, Any] = {}
+        self.writes: list[FileWrite] = []
+
+    @property
+    def used(self) -> tuple[Dependency, ...]:
+        """The dependencies so far, in order of first use."""
+        return tuple(self._used)
+
+    @property
+    def missing(self) -> tuple[Dependency, ...]:
+        """The dependencies so far that have no value."""
+        return tuple(dependency for dependency, value in self._used.items() if value is None)
+
+    def bind(self) -> dict[str, Function]:
+        """Return the functions of this evaluation by name."""
+        return {name: MethodType(method, self) for name, method in EXTERNAL_FUNCTIONS.items()}
+
+    def _recall(self, dependency: Dependency) -> Any:
+        if dependency not in self._used:
+            if len(self._used) >= DEPENDENCIES_MAX:
+                raise FunctionError(f"the template has more than {DEPENDENCIES_MAX:,} dependencies")
+            value = self._values.get(dependency)
+            self._used[dependency] = value.build_struct() if isinstance(value, (Secret, PEMBundle)) else value
+        return self._used[dependency]
+
+    def read_secret(self, *arguments: str) -> Any:
+        """Read a path, or write to it if `key=value` arguments follow."""
+        if len(arguments) > 1:
+            data = _parse_pairs(arguments[1:])
+            return self._recall(SecretWrite(_parse_path(arguments[0], "write"), data))
+        return self._recall(SecretRead(*_split_query(_parse_path(arguments[0], "read")))) if arguments else None
+
+    def list_secrets(self, path: str) -> StringList:
+        """List the keys below a path, sorted."""
+        keys = self._recall(SecretList(_parse_path(path, "list"))) if path else None
+        return StringList(sorted(keys)) if keys else NilStringList()
+
+    def issue_certificate(self, *arguments: str) -> Any:
+        """Return the certificate that a path issues for `key=value` arguments."""
+        if not arguments:
+            return None
+        data = _parse_pairs(arguments[1:])
+        path, _ = _split_query(_parse_path(arguments[0], "read"))
+        return self._recall(PKICertificate(path, data, self._options.destination))
+
+    def read_file(self, path: str) -> str:
+        """Return the contents of a local file."""
+        if path and not path.strip():
+            raise FunctionError('file: invalid format: ""')
+        return (path and self._recall(FileContents(path.strip(), self._options.sandbox_path))) or ""
+
+    def run_plugin(self, program: str, *arguments: str) -> str:
+        """Return the output of a program. It does not run with arguments that stem from a missing value."""
+        if not program or self._has_missing_value():
+            return ""
+        return self._recall(PluginOutput(program, tuple(filter(None, map(str.strip, arguments))))) or ""
+
+    def _has_missing_value(self) -> bool:
+        self._budget.spend(len(self._used) // 8)
+        return None in self._used.values()
+
+    def resolve_address(self, *words: str) -> str:
+        """Return an address of this host."""
+        return self._recall(HostAddress(" ".join(words))) or ""
+
+    def write_file(self, path: str, user: str, group: str, mode: str, *arguments: str) -> str:
+        """Request a write of the last argument. The one before it may hold the flags `append` and `newline`."""
+        if not arguments:
+            raise FunctionError("the contents are missing")
+        if not re.fullmatch("0*[0-7]{1,10}", mode):
+            raise FunctionError('strconv.ParseUint: parsing "{}": invalid syntax', mode)
+        if len(self.writes) >= DEPENDENCIES_MAX:
+            raise FunctionError(f"the template writes more than {DEPENDENCIES_MAX:,} files")
+        flags = arguments[0] if len(arguments) == 2 else ""
+        contents = to_bytes(arguments[-1] + ("\n" if "newline" in flags else ""))
+        self.writes.append(FileWrite(path, contents, user, group, int(mode, 8) & 0o777, "append" in flags))
+        return ""
+
+    def read_variable(self, name: str) -> str:
+        """Return an environment variable, or "" if it is not set."""
+        return self._inputs.environment.get(name, "")
+
+    def read_variable_or_default(self, name: str, default: str) -> str:
+        """Return an environment variable, even an empty one, or the default if it is not set."""
+        return self._inputs.environment.get(name, default)
+
+    def require_variable(self, name: str) -> str:
+        """Return an environment variable that must not be empty."""
+        if value := self.read_variable(name):
+            return value
+        raise FunctionError("required environment variable {} is empty", name)
+
+    def read_time(self) -> Time:
+        """Return the current time in UTC."""
+        return Time(round(self._inputs.now * 1e6) * 1000)
+
+    def format_timestamp(self, *layouts: str) -> str:
+        """Format the current time with a Go layout or "unix". The default is RFC 3339."""
+        if len(layouts) > 1:
+            raise FunctionError(f"timestamp: wrong number of arguments, expected 0 or 1, but got {len(layouts)}")
+        layout = layouts[0] if layouts else RFC3339
+        return str(int(self._inputs.now)) if layout == "unix" else self.read_time().format(layout)
+
+    def choose_integer(self, low: int, high: int) -> int:
+        """Return a random integer from `low` up to but excluding `high`."""
+        if high <= low:
+            raise FunctionError("invalid argument to Intn")
+        return low + self._inputs.random_below(high - low)
+
+    @shallow
+    def get_scratch(self) -> Struct:
+        """Return the scratch pad of this evaluation."""
+        return self._scratch
+
+    def execute_template(self, name: str, *data: Any) -> str:
+        """Render a defined template into a string."""
+        if len(data) > 1:
+            raise FunctionError(f"executeTemplate: wrong number of arguments, expected 1 or 2, but got {len(data) + 1}")
+        return self._evaluator.render_template(name, data[0] if data else None)
+
+
+EXTERNAL_FUNCTIONS: Final[dict[str, Function]] = {
+    "secret": ExternalFunctions.read_secret,
+    "secrets": ExternalFunctions.list_secrets,
+    "pkiCert": ExternalFunctions.issue_certificate,
+    "file": ExternalFunctions.read_file,
+    "plugin": ExternalFunctions.run_plugin,
+    "sockaddr": ExternalFunctions.resolve_address,
+    "writeToFile": ExternalFunctions.write_file,
+    "env": ExternalFunctions.read_variable,
+    "envOrDefault": ExternalFunctions.read_variable_or_default,
+    "mustEnv": ExternalFunctions.require_variable,
+    "timestamp": ExternalFunctions.format_timestamp,
+    "scratch": ExternalFunctions.get_scratch,
+    "executeTemplate": ExternalFunctions.execute_template,
+    "sprig_env": ExternalFunctions.read_variable,
+    "sprig_now": ExternalFunctions.read_time,
+    "sprig_randInt": ExternalFunctions.choose_integer,
+}
