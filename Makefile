@@ -100,7 +100,7 @@ test: $(READY) ## Unit, property and client tests, some eight minutes on two cor
 	@$(BIN)/pytest -n 2 --dist worksteal -m "not slow" -rs $(ARGS) $(TESTS)
 
 # What depends on the interpreter's build: system calls, TLS, processes, the event loop; and one cluster of real nodes.
-CORE_TESTS := tests/storage tests/cluster/raft/test_store.py tests/node/core/ceremonies tests/node/http/test_tls.py \
+CORE_TESTS := tests/storage tests/cluster/raft/test_store.py tests/node/core/ceremonies tests/node/http/server/test_tls.py \
   tests/node/sdk/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py
 CONDA_VENV := $(VENV)/python-3.14
 
@@ -208,7 +208,7 @@ sim-database: $(READY) ## Play days of accounts in a real PostgreSQL and a stand
 
 .PHONY: answers
 answers: $(READY) ## Do caches change an answer? A million comparisons after random changes (half an hour)
-	@STRONGROOM_ANSWERS=1000000 $(BIN)/pytest --timeout 7200 -m "slow or not slow" $(ARGS) tests/node/core/test_answers.py
+	@STRONGROOM_ANSWERS=1000000 $(BIN)/pytest --timeout 7200 -m "slow or not slow" $(ARGS) tests/node/core/test_cache_consistency.py
 
 .PHONY: fuzz
 fuzz: $(READY) ## Bad input: fuzzers and a schemathesis run over our own OpenAPI

@@ -10,8 +10,8 @@ _WAITS = re.compile(
 )
 
 FUNCTIONS = {
-    ("http/connection.py", "_send"): "write the response",
-    ("http/messages.py", "_read_head"): "parse the request",
+    ("http/server/connection.py", "_send"): "write the response",
+    ("http/wire/messages.py", "_read_head"): "parse the request",
     ("core/pipeline.py", "_route"): "route",
     ("core/pipeline.py", "_authenticate"): "token",
     ("core/pipeline.py", "_count_use"): "token",

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 
 from strongroom_cluster.port import NodeStore
-from strongroom_node.core.cluster_side import Alone, ClusterSide
+from strongroom_node.core.cluster.interface import Alone, ClusterSide
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.core import Core
 from strongroom_node.core.host import Host

@@ -22,7 +22,7 @@ from strongroom_cluster.raft.certificates import Authority, issue
 from strongroom_cluster.raft.installation import RaftFileJournal
 from strongroom_cluster.raft.messages import KIND_COMMAND
 from strongroom_cluster.recovery import Folder
-from strongroom_node.core.ceremonies.custody import ROOT_KEY_PATH
+from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
 from strongroom_node.ha.authority import StoredAuthority
 from strongroom_node.ha.cluster import ECHO
 from strongroom_node.ha.roster import NodeRecord

@@ -1,7 +1,7 @@
 """The reported version decides which fields clients send."""
 
 from strongroom_node.cli.version import version_line
-from strongroom_node.core.founding import PRODUCT_VERSION
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
 
 
 def test_the_server_and_the_cli_report_vault_1_21_community():

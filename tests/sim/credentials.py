@@ -19,8 +19,8 @@ from unittest.mock import patch
 import structlog
 from support.token_house import DAY, LIMITS, Clock, TokenHouse
 
-from strongroom_node.expiration import commits
 from strongroom_node.expiration import lease as lease_module
+from strongroom_node.expiration import pacing
 from strongroom_node.expiration.index import records
 from strongroom_node.expiration.lease import Making, decode_lease
 from strongroom_node.expiration.tasks import decode_task, task_key
@@ -414,7 +414,7 @@ def play(chance, steps=60):
     world = World(chance)
     with (
         patch.object(lease_module, "random_base62", lambda length: f"{next(world.numbers):0{length}}"),
-        patch.object(commits, "TURN_SECONDS", 0.0),  # of real time, which nobody waits for here
+        patch.object(pacing, "TURN_SECONDS", 0.0),  # of real time, which nobody waits for here
     ):
         asyncio.run(world.play(steps))
     return world

@@ -7,9 +7,9 @@ from strongroom_cluster.group import GroupCommit
 from strongroom_cluster.mirror import MirrorLog
 from strongroom_node.core.parts import make_parts
 from strongroom_node.ha.wire import decode_request, encode_answer
-from strongroom_node.http.answer import of_response
-from strongroom_node.http.failure import answer_to
-from strongroom_node.http.unread import leave
+from strongroom_node.http.deferred_body import leave
+from strongroom_node.http.error_response import answer_to
+from strongroom_node.http.response import of_response
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.workers import inner

@@ -13,7 +13,7 @@ from typing import Final
 from strongroom_client.files import write_atomically
 from strongroom_node.cli.command import Entry, Group
 from strongroom_node.cli.context import PROGRAM, Context
-from strongroom_node.cli.failures import OK, USAGE_ERROR, UsageFailed
+from strongroom_node.cli.errors import OK, USAGE_ERROR, UsageFailed
 from strongroom_node.cli.flags import Flag, parse_flags
 from strongroom_node.cli.lookup import find, load
 from strongroom_node.cli.path_completion import QUICKLY, complete_file, complete_path

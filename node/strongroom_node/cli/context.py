@@ -7,7 +7,7 @@ from strongroom_client.environment import variable
 from strongroom_client.errors import ClientError, ContentInvalid
 from strongroom_client.response import Response
 from strongroom_client.sync_client import DryRun, Query, SyncClient
-from strongroom_node.cli.failures import SERVER_ERROR, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flags
 from strongroom_node.cli.http_flags import client_settings
 from strongroom_node.cli.streams import Streams

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from strongroom_client.decoding import decode_document, decode_value
 from strongroom_client.json_text import read_json
-from strongroom_node.cli.failures import UsageFailed
+from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.streams import STDIN, Streams, read_file
 
 _REFUSED: Final = "Failed to parse K=V data"

@@ -5,7 +5,7 @@ from typing import Final
 
 from strongroom_client.response import Body
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import CommandFailed
+from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.cli.lookup import similar
 
 VERSIONED: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys", "config")

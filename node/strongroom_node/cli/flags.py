@@ -5,7 +5,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from strongroom_client.durations import parse_duration
 from strongroom_client.environment import FALSE_WORDS, TRUE_WORDS, variable
-from strongroom_node.cli.failures import UsageFailed
+from strongroom_node.cli.errors import UsageFailed
 
 Kind = Literal["string", "bool", "*bool", "int", "uint", "duration", "strings", "key=value"]
 BOOLEAN_KINDS: Final = frozenset({"bool", "*bool"})

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from strongroom_node.cli.command import Command, Entry, Group
 from strongroom_node.cli.flags import Flag
-from strongroom_node.cli.plain import wrap
+from strongroom_node.cli.go_format import wrap
 from strongroom_node.cli.tree import COMMANDS, Node
 
 _PLACEHOLDER_PREFIXES = {"": "", "ignored": "Has no effect. ", "unsupported": "Not supported. "}

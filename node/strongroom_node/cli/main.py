@@ -8,7 +8,7 @@ from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.command import MANY, Command, Group
 from strongroom_node.cli.context import PROGRAM, Context
-from strongroom_node.cli.failures import OK, USAGE_ERROR, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import parse_flags
 from strongroom_node.cli.lookup import Found, find, load, meant
 from strongroom_node.cli.streams import OutputFailed, Streams

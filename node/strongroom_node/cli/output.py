@@ -7,8 +7,8 @@ from strongroom_client.json_text import write_json
 from strongroom_client.request import WARNING_HEADER, escape_markup
 from strongroom_client.response import Body, Response, ResponseEnvelope
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, SERVER_ERROR, UsageFailed
-from strongroom_node.cli.plain import human_seconds, is_duration_name, plain, quoted_list, wrap
+from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
+from strongroom_node.cli.go_format import human_seconds, is_duration_name, plain, quoted_list, wrap
 from strongroom_node.cli.streams import OutputFailed
 from strongroom_node.cli.table import key_value
 

@@ -8,7 +8,7 @@ from typing import Final
 from strongroom_client.errors import ClientError
 from strongroom_node.cli.commands.kv_path import mount_of
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import CommandFailed
+from strongroom_node.cli.errors import CommandFailed
 
 QUICKLY: Final = {"BAO_CLIENT_TIMEOUT": "2s", "BAO_MAX_RETRIES": "0", "BAO_WRAP_TTL": "0"}
 """Client settings for completion, which must be fast because the user is waiting at the prompt."""

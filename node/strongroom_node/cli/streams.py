@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import BinaryIO, NamedTuple, TextIO
 
 from strongroom_client.decoding import decode_document
-from strongroom_node.cli.failures import CommandFailed, UsageFailed
+from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.table import fitted, table
 
 INPUT_BYTES_MAX = 64 * 1024 * 1024

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from strongroom_node.cli.plain import wrap
+from strongroom_node.cli.go_format import wrap
 
 GAP = "    "
 EMPTY = "n/a"

@@ -170,7 +170,7 @@ _POLICY = Group(
 _PRINT = Group(
     "Print values the command line works with",
     "Prints what commands would use after looking at the environment and the token helper.",
-    {"token": _make_leaf("printing:TOKEN", "Prints the token in use")},
+    {"token": _make_leaf("print_token:TOKEN", "Prints the token in use")},
 )
 _SECRETS = Group(
     "Interact with secrets engines",

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.core.router import Route, Router
-from strongroom_node.expiration.reach import Reach
+from strongroom_node.expiration.reachability import Reach
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.telemetry.metrics import Metrics

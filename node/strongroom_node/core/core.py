@@ -11,21 +11,21 @@ from msgspec import msgpack
 
 from strongroom_cluster.port import NodeStore
 from strongroom_node.audit.anchors import Told
-from strongroom_node.audit.auditing import Auditing
+from strongroom_node.audit.manager import Auditing
 from strongroom_node.core import status
 from strongroom_node.core.background import Background
+from strongroom_node.core.bootstrap import found
 from strongroom_node.core.ceremonies import Keeper
-from strongroom_node.core.cluster_side import Alone, ClusterSide
+from strongroom_node.core.cluster.interface import Alone, ClusterSide
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.founding import found
+from strongroom_node.core.dispatcher import Traffic
 from strongroom_node.core.host import Host
 from strongroom_node.core.logins import Logins
-from strongroom_node.core.moves import Moves
+from strongroom_node.core.mount_manager import Moves
 from strongroom_node.core.parts import make_parts
 from strongroom_node.core.periodic import Periodic
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.settings import Settings
-from strongroom_node.core.traffic import Traffic
 from strongroom_node.ha.activity import Activity
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND

@@ -1,8 +1,8 @@
 """Setup of a development server, which keeps its data only in memory."""
 
+from strongroom_node.core.bootstrap import development_secrets
 from strongroom_node.core.ceremonies import Keeper
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.core.founding import development_secrets
 from strongroom_node.core.parts import Parts
 
 

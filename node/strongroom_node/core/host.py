@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from strongroom_node.audit.auditing import Rules
+from strongroom_node.audit.manager import Rules
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.response import ChunkedBody

@@ -18,7 +18,7 @@ from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Auth, Response
-from strongroom_node.tokens import answers
+from strongroom_node.tokens import responses
 from strongroom_node.tokens.login import Place, draft
 
 SECOND_FACTOR_NEEDED: Final = (
@@ -146,7 +146,7 @@ class Logins:
         place = Place(path, mount.config.token_type, parts.mounts.limits(mount))
         decided = draft(login, entity_id, identity_policies, place, parts.now())
         token, entry = await parts.tokens.create(decided.entry)
-        response.auth = answers.auth(entry, token, identity_policies)
+        response.auth = responses.auth(entry, token, identity_policies)
         response.warnings.extend(decided.warnings)
 
 

@@ -5,16 +5,16 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from strongroom_node.audit.broker import AuditBroker
-from strongroom_node.core.blocking import ENGINE_THREADS, LOGIN_THREADS, Blocking
+from strongroom_node.core.acl_resolver import Rights
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.connections import Connections
-from strongroom_node.core.leased import LeasedSecrets
+from strongroom_node.core.leased_secrets import LeasedSecrets
 from strongroom_node.core.mounts import MountTable
 from strongroom_node.core.plugins import Plugins
-from strongroom_node.core.rights import Rights
 from strongroom_node.core.router import Router
 from strongroom_node.core.settings import Settings
 from strongroom_node.core.system_view import EngineServices
+from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, Blocking
 from strongroom_node.core.token_support import Support, token_type
 from strongroom_node.core.wrapping import Wrapping
 from strongroom_node.engines.identity import identity_type

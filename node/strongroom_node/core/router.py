@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from strongroom_node.core.closing import close
+from strongroom_node.core.engine_cleanup import close
 from strongroom_node.core.mounts import MountTable, no_route
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed

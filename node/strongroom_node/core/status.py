@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from strongroom_node.audit.auditing import Auditing
+from strongroom_node.audit.manager import Auditing
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import Keeper, NodeFacts
-from strongroom_node.core.founding import PRODUCT_VERSION
 from strongroom_node.core.parts import Parts
 from strongroom_node.ha.snapshots import Origin
 

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
-from strongroom_node.core.blocking import Blocking
+from strongroom_node.core.acl_resolver import Rights
 from strongroom_node.core.connections import Connections
 from strongroom_node.core.mounts import MountTable
-from strongroom_node.core.rights import Rights
+from strongroom_node.core.thread_pool import Blocking
 from strongroom_node.expiration.intents import Intents
 from strongroom_node.expiration.lease import Making
 from strongroom_node.expiration.tasks import Tasks, task_key

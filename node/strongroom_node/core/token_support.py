@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from strongroom_node.core.acl_resolver import Rights
 from strongroom_node.core.mounts import MountTable
-from strongroom_node.core.rights import Rights
 from strongroom_node.core.router import Router
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.identity.store import IdentityStore

@@ -19,8 +19,8 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.expiration.commits import Turns
 from strongroom_node.expiration.lease import UNREADABLE, Lease, decode_lease, encode_lease, short_name
+from strongroom_node.expiration.pacing import Turns
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction

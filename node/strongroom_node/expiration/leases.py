@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.lease import Lease, decode_lease
-from strongroom_node.expiration.removal import Removal, Secrets
+from strongroom_node.expiration.revocation import Removal, Secrets
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.store import TokenStore

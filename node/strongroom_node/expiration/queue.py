@@ -5,7 +5,7 @@ from typing import Final
 
 from strongroom_node.expiration.index import Due
 from strongroom_node.expiration.lease import Lease
-from strongroom_node.expiration.reach import Reach
+from strongroom_node.expiration.reachability import Reach
 
 RETRY_SECONDS_FIRST: Final = 10.0
 ATTEMPTS_MAX: Final = 6

@@ -7,11 +7,11 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.expiration.counting import AWAITED, number_of
 from strongroom_node.expiration.index import LeaseIndex, system_key
+from strongroom_node.expiration.key_scan import AWAITED, number_of
 from strongroom_node.expiration.lease import UNREADABLE, Lease
 from strongroom_node.expiration.queue import SystemQueue
-from strongroom_node.expiration.removal import OUTAGES, Removal, Results
+from strongroom_node.expiration.revocation import OUTAGES, Removal, Results
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_storage.errors import StorageError
 

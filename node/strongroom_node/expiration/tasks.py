@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from strongroom_node.expiration.index import LeaseIndex, due_key, parse_due
 from strongroom_node.expiration.lease import UNREADABLE
 from strongroom_node.expiration.queue import RETRY_SECONDS_FIRST
-from strongroom_node.expiration.removal import ERROR_CHARACTERS_MAX, OUTAGES, stops_node
+from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX, OUTAGES, stops_node
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.errors import StorageError

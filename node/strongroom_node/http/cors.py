@@ -4,8 +4,8 @@ from typing import Any, Final
 
 from strongroom_node.core.parts import Parts
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.head import Head
 from strongroom_node.http.settings import CORSSettings
+from strongroom_node.http.wire.head import Head
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.system.config import CORS_HEADERS
 

@@ -7,12 +7,12 @@ from urllib.parse import unquote_to_bytes
 
 from multidict import CIMultiDictProxy
 
+from strongroom_node.http.deferred_body import UnreadBody
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.fields import is_foreign, is_form, read_small_body
 from strongroom_node.http.forms import read_pairs
-from strongroom_node.http.head import Head, Sender
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.http.unread import UnreadBody
+from strongroom_node.http.wire.head import Head, Sender
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import VERBS
 from strongroom_node.sdk.request import LISTS, Operation, Request, is_object

@@ -9,12 +9,12 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.http.body import TOO_LARGE
-from strongroom_node.http.bounds import STRANGER_BYTES_MAX, TooMuch, look_at, require_small
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.forms import STRANGER_BYTES_MAX as STRANGER_FORM_BYTES_MAX
 from strongroom_node.http.forms import read_pairs
+from strongroom_node.http.json_limits import STRANGER_BYTES_MAX, TooMuch, look_at, require_small
 from strongroom_node.http.settings import JSONLimits
+from strongroom_node.http.wire.body import TOO_LARGE
 from strongroom_node.sdk.marks import count
 from strongroom_node.sdk.request import is_object
 

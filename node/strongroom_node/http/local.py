@@ -5,12 +5,12 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.core.ceremonies import endpoints
-from strongroom_node.http.answer import of_json
 from strongroom_node.http.decode import read_query
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.fields import read_small_body
-from strongroom_node.http.forwarded import is_within
-from strongroom_node.http.head import Head
+from strongroom_node.http.forwarded_for import is_within
+from strongroom_node.http.response import of_json
+from strongroom_node.http.wire.head import Head
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse
 from strongroom_storage.crypto.entropy import random_uuid

@@ -7,13 +7,13 @@ import msgspec
 from strongroom_cluster.forwarding.outcome import Answer as Reply
 from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused, ForwardUnknown
 from strongroom_node.core.ceremonies import endpoints, seal_peers
-from strongroom_node.core.cluster_side import Peers
+from strongroom_node.core.cluster.interface import Peers
 from strongroom_node.ha.cluster import FOR_ALL
 from strongroom_node.ha.gateway import KIND, LEAD
 from strongroom_node.ha.wire import WireInvalid, decode_request, encode_answer
-from strongroom_node.http.answer import of_response
-from strongroom_node.http.failure import answer_to
-from strongroom_node.http.unread import leave
+from strongroom_node.http.deferred_body import leave
+from strongroom_node.http.error_response import answer_to
+from strongroom_node.http.response import of_response
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse

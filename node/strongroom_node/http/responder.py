@@ -9,22 +9,22 @@ from strongroom_node.ha.freshness import HEADER as INDEX_HEADER
 from strongroom_node.ha.freshness import write_index
 from strongroom_node.ha.gateway import Run
 from strongroom_node.http import local
-from strongroom_node.http.answer import of_errors, of_response
 from strongroom_node.http.cors import Decision, decide
 from strongroom_node.http.decode import read_path, read_request
+from strongroom_node.http.error_response import answer_to
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.failure import answer_to
-from strongroom_node.http.forwarded import client_address
-from strongroom_node.http.head import Head
+from strongroom_node.http.forwarded_for import client_address
+from strongroom_node.http.response import of_errors, of_response
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.streaming import begun
 from strongroom_node.http.upload import Incoming
+from strongroom_node.http.wire.head import Head
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse
 
 if TYPE_CHECKING:
     from strongroom_node.core.core import Core
-    from strongroom_node.http.connection import Connection
+    from strongroom_node.http.server.connection import Connection
 
 API: Final = "/v1/"
 _METRICS: Final = "sys/metrics"

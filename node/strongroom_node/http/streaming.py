@@ -5,15 +5,15 @@ import struct
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.http import states
-from strongroom_node.http.answer import wire_start
-from strongroom_node.http.head import Head
-from strongroom_node.http.pace import Pace
+from strongroom_node.http.response import wire_start
+from strongroom_node.http.server.transfer_rate import Pace
+from strongroom_node.http.wire import states
+from strongroom_node.http.wire.head import Head
 from strongroom_node.sdk.response import ChunkedBody, EncodedResponse, Stream
 
 if TYPE_CHECKING:
-    from strongroom_node.http.connection import Connection
-    from strongroom_node.http.listener import Listener
+    from strongroom_node.http.server.connection import Connection
+    from strongroom_node.http.server.listener import Listener
 
 MAKING_SECONDS_MAX: Final = 120.0
 """Timeout for producing one chunk: far longer than a busy disk takes to read it."""

@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Final
 
-from strongroom_node.http.body import ChunkedBody, SizedBody
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.head import Head
-from strongroom_node.http.pace import Pace
+from strongroom_node.http.server.transfer_rate import Pace
+from strongroom_node.http.wire.body import ChunkedBody, SizedBody
+from strongroom_node.http.wire.head import Head
 
 PATHS: Final = frozenset({"/v1/sys/storage/raft/snapshot", "/v1/sys/storage/raft/snapshot-force"})
 """The paths that accept a body of any size. Only these exact spellings qualify; others have the normal size limit."""

@@ -8,7 +8,8 @@ from typing import Final
 import structlog
 
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.http.listener import Listener
+from strongroom_node.http.server.listener import Listener
+from strongroom_node.http.server.tls import ServerContext
 from strongroom_node.http.settings import (
     CORSSettings,
     ForwardedFor,
@@ -18,7 +19,6 @@ from strongroom_node.http.settings import (
     Timeouts,
     TLSSettings,
 )
-from strongroom_node.http.tls import ServerContext
 from strongroom_node.telemetry.metrics import Reading
 
 _log = structlog.get_logger("server")

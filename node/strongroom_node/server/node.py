@@ -20,12 +20,12 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.background import Background
 from strongroom_node.core.development import make_development
 from strongroom_node.core.host import Host
-from strongroom_node.http.acceptor import ARRIVING_SHARE
-from strongroom_node.http.listener import Listener
 from strongroom_node.http.peers import PeerRequests
 from strongroom_node.http.responder import CoreResponder
+from strongroom_node.http.server.acceptor import ARRIVING_SHARE
+from strongroom_node.http.server.listener import Listener
+from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
-from strongroom_node.http.tls import TLSInvalid
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.server import hardening
 from strongroom_node.server.certificates import Renewal, keep_first

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from strongroom_node.audit.auditing import Rules
 from strongroom_node.audit.devices.file import Folders
+from strongroom_node.audit.manager import Rules
 from strongroom_node.config.addresses import AddressInvalid
 from strongroom_node.config.environment import value_of
 from strongroom_node.config.load import Loaded, load

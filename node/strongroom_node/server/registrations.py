@@ -6,8 +6,8 @@ from urllib.parse import urlsplit
 import structlog
 
 from strongroom_node.config.schema import ServerConfig
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.core import Core
-from strongroom_node.core.founding import PRODUCT_VERSION
 from strongroom_node.registration.publishing import Publishing
 from strongroom_node.registration.registry import Place, State, make_registration
 

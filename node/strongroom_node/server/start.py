@@ -15,7 +15,7 @@ from strongroom_node.cli.token_helper import TOKEN_FILE, FileTokenHelper, TokenH
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.background import Background
-from strongroom_node.http.tls import TLSInvalid
+from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process.notify import READY, STOPPING, notify, reloading
 from strongroom_node.process.pid_file import PidFile
 from strongroom_node.server import banner, hardening, tuning

@@ -18,7 +18,7 @@ from strongroom_node.config.addresses import split_address
 from strongroom_node.config.copy_folder import claim_folder
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.core.postgresql_side import PostgresqlSide
+from strongroom_node.core.cluster.postgresql import PostgresqlSide
 from strongroom_node.registration.agent import find_agent
 from strongroom_node.registration.lock import SESSION_SECONDS, SESSION_SECONDS_MIN, ConsulLock
 from strongroom_node.server.membership import dialled, kept_node_id

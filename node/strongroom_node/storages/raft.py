@@ -4,7 +4,7 @@ from functools import partial
 
 from strongroom_cluster.raft.store import open_raft_store
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.core.raft_side import RaftSide
+from strongroom_node.core.cluster.raft import RaftSide
 from strongroom_node.server.membership import keep_voter, raft_settings, require_own_data
 from strongroom_node.storages.registry import Opened, StorageType, Surroundings
 

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from strongroom_cluster.forwarding.outcome import Handler
     from strongroom_cluster.port import NodeStore
     from strongroom_node.config.schema import ServerConfig
-    from strongroom_node.core.cluster_side import ClusterSide
+    from strongroom_node.core.cluster.interface import ClusterSide
     from strongroom_node.core.core import Core
 
 BUILTIN: Final = {

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.audit.auditing import new_device
+from strongroom_node.audit.manager import new_device
 from strongroom_node.audit.table import Device
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text

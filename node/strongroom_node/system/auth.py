@@ -7,7 +7,7 @@ from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.mounting import ENABLE_FIELDS, describe, new_mount, warn_of_ineffective_settings
+from strongroom_node.system.mount_entries import ENABLE_FIELDS, describe, new_mount, warn_of_ineffective_settings
 from strongroom_node.system.mounts import declare_auth_tune
 
 if TYPE_CHECKING:

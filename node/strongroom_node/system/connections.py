@@ -8,7 +8,7 @@ from strongroom_node.sdk.fields import AnyValue
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.tokens.answers import timestamp
+from strongroom_node.tokens.responses import timestamp
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine

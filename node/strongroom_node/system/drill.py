@@ -19,7 +19,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_node.system.mounting import new_mount
+from strongroom_node.system.mount_entries import new_mount
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine

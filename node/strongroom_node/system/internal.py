@@ -10,7 +10,7 @@ from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
-from strongroom_node.system.mounting import describe
+from strongroom_node.system.mount_entries import describe
 from strongroom_node.system.openapi import document, visible
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.tokens.answers import timestamp
 from strongroom_node.tokens.engine import TIDY_RUNNING, TIDY_STARTED
+from strongroom_node.tokens.responses import timestamp
 from strongroom_node.tokens.ttl import remaining
 
 if TYPE_CHECKING:

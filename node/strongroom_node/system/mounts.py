@@ -10,7 +10,7 @@ from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.mounting import (
+from strongroom_node.system.mount_entries import (
     ENABLE_FIELDS,
     TUNE_FIELDS,
     describe,

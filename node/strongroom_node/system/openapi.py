@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from strongroom_node.core.founding import PRODUCT_VERSION
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.parts import Parts
 from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount

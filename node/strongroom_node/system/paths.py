@@ -8,10 +8,10 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.system import (
     audit,
     auth,
-    authority,
     auto_snapshots,
     capabilities,
     ceremonies,
+    cluster_ca,
     config,
     connections,
     drill,
@@ -68,7 +68,7 @@ PATHS: tuple[Path, ...] = (
     *raw.PATHS,
     *raft.PATHS,
     *drill.PATHS,
-    *authority.PATHS,
+    *cluster_ca.PATHS,
     *snapshots.PATHS,
     *auto_snapshots.PATHS,
 )

@@ -5,7 +5,7 @@ No request field describes the new seal. Otherwise a caller could have the root 
 
 from typing import TYPE_CHECKING, Final
 
-from strongroom_node.core.ceremonies.refusals import refusals
+from strongroom_node.core.ceremonies.errors import refusals
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path, Where

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.cluster_side import Archives
+from strongroom_node.core.cluster.interface import Archives
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

@@ -7,7 +7,7 @@ from strongroom_node.telemetry.metrics import Metrics, Reading
 from strongroom_node.telemetry.series import WatchedCounter, WatchedSummary
 
 if TYPE_CHECKING:
-    from strongroom_node.audit.auditing import Auditing
+    from strongroom_node.audit.manager import Auditing
 
 _MILLISECONDS: Final = 1000.0
 

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from strongroom_node.expiration.counting import number_of, pages
 from strongroom_node.expiration.index import system_key
+from strongroom_node.expiration.key_scan import number_of, pages
 from strongroom_node.telemetry.metrics import Metrics, Reading
 from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError

@@ -12,7 +12,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens import answers, creation
+from strongroom_node.tokens import creation, responses
 from strongroom_node.tokens.mount import TokenEngine
 from strongroom_node.tokens.role_paths import ROLE_PATHS
 from strongroom_node.tokens.roles import TokenRole
@@ -66,7 +66,7 @@ async def _create_token(
     )
     draft = creation.draft(wish, parent, role, around)
     token, entry = await engine.store.create(draft.entry, token=wish.id)
-    auth = answers.auth(entry, token, support.identity_policies(entry.entity_id) if entry.entity_id else ())
+    auth = responses.auth(entry, token, support.identity_policies(entry.entity_id) if entry.entity_id else ())
     missing = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
     return Response(auth=auth, warnings=[*draft.warnings, *missing])
 
@@ -97,7 +97,7 @@ async def lookup_accessor(engine: TokenEngine, request: Request) -> Response:
 
 def _build_lookup_response(engine: TokenEngine, entry: TokenEntry, token: str) -> Response:
     identity = engine.support.identity_policies(entry.entity_id) if entry.entity_id else ()
-    return Response(data=answers.description(entry, token, identity, engine.store.now()))
+    return Response(data=responses.description(entry, token, identity, engine.store.now()))
 
 
 def _lookup_by_accessor(engine: TokenEngine, request: Request) -> TokenEntry:
@@ -172,7 +172,7 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
 
     renewed, granted = await engine.store.renew(entry, decide)
     identity = engine.support.identity_policies(entry.entity_id) if entry.entity_id else ()
-    auth = answers.auth(renewed, token, identity)
+    auth = responses.auth(renewed, token, identity)
     auth.lease_duration = int(granted.ttl)
     return Response(auth=auth, warnings=granted.warnings)
 

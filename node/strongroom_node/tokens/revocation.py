@@ -12,9 +12,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.commits import Commits
 from strongroom_node.expiration.index import AT_ONCE, LeaseIndex
 from strongroom_node.expiration.lease import UNREADABLE
+from strongroom_node.expiration.pacing import Commits
 from strongroom_node.tokens import ids
 from strongroom_node.tokens.record import decode_accessor, decode_entry, due_name, encode_entry
 from strongroom_storage.transaction import Transaction

@@ -19,7 +19,7 @@ def main(own: int, requests: int, board: int, version: str) -> None:
         signal.signal(number, signal.SIG_IGN)
     import uvloop  # noqa: PLC0415  -- importing takes half a second, so ignore the signals first
 
-    from strongroom_node.core.founding import PRODUCT_VERSION  # noqa: PLC0415
+    from strongroom_node.core.bootstrap import PRODUCT_VERSION  # noqa: PLC0415
     from strongroom_node.server import hardening  # noqa: PLC0415
     from strongroom_node.workers.board import Board  # noqa: PLC0415
     from strongroom_node.workers.service import Service  # noqa: PLC0415

@@ -13,11 +13,11 @@ from strongroom_cluster.forwarding.outcome import Forwarded
 from strongroom_node.audit.writer import RecordLost
 from strongroom_node.ha.gateway import KIND, REQUEST
 from strongroom_node.ha.wire import decode_request, encode_answer
-from strongroom_node.http.answer import of_response
-from strongroom_node.http.failure import answer_to
-from strongroom_node.http.head import Head
-from strongroom_node.http.listener import Listener
-from strongroom_node.http.unread import leave
+from strongroom_node.http.deferred_body import leave
+from strongroom_node.http.error_response import answer_to
+from strongroom_node.http.response import of_response
+from strongroom_node.http.server.listener import Listener
+from strongroom_node.http.wire.head import Head
 from strongroom_node.sdk.errors import RedirectToActive
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.telemetry.log import LEVELS, Log

@@ -15,24 +15,24 @@ from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.table import DeviceTable
 from strongroom_node.audit.writer import RecordLost
 from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.dispatcher import Traffic
 from strongroom_node.core.logins import Logins
 from strongroom_node.core.parts import Parts, make_parts
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.settings import Settings
-from strongroom_node.core.traffic import Traffic
 from strongroom_node.ha.freshness import Wanted
 from strongroom_node.ha.gateway import Forward, Gateway, Run
 from strongroom_node.ha.log import Log
-from strongroom_node.http.acceptor import Deal
-from strongroom_node.http.connection import Connection
+from strongroom_node.http.error_response import answer_to
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.failure import answer_to
-from strongroom_node.http.head import Head
-from strongroom_node.http.relay import message_bytes, relay
 from strongroom_node.http.responder import Responder
+from strongroom_node.http.server.acceptor import Deal
+from strongroom_node.http.server.connection import Connection
+from strongroom_node.http.server.relay import message_bytes, relay
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.upload import PATHS as SNAPSHOTS
 from strongroom_node.http.upload import Incoming
+from strongroom_node.http.wire.head import Head
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import RedirectToActive

@@ -9,7 +9,7 @@ import msgspec
 
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.gateway import KIND
-from strongroom_node.http.acceptor import Peer
+from strongroom_node.http.server.acceptor import Peer
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
 
 ORDERS: Final = {KIND: "orders"}

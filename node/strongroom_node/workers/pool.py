@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from strongroom_node.http.acceptor import Peer
+from strongroom_node.http.server.acceptor import Peer
 from strongroom_node.workers.answers import Answers
 from strongroom_node.workers.board import Board
 from strongroom_node.workers.messages import REPORT_SECONDS, connection

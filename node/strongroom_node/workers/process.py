@@ -15,7 +15,7 @@ from strongroom_cluster.forwarding.link import INSIDE
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.port import OrderedLog
 from strongroom_cluster.raft.refusals import Refusals
-from strongroom_node.core.founding import PRODUCT_VERSION
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.workers.answers import Answers
 from strongroom_node.workers.channel import Channel, pair
 from strongroom_node.workers.messages import ERA, LEAVE, NEWS, QUESTION, READY, SEAL

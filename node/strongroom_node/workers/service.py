@@ -15,9 +15,9 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import InsideSender
 from strongroom_cluster.mirror import Mirror
 from strongroom_node.core.background import Background
-from strongroom_node.http.acceptor import Peer
-from strongroom_node.http.listener import Listener
-from strongroom_node.http.tls import TLSInvalid
+from strongroom_node.http.server.acceptor import Peer
+from strongroom_node.http.server.listener import Listener
+from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.server import hardening, tuning
 from strongroom_node.workers.board import Board
 from strongroom_node.workers.channel import Channel

@@ -5,7 +5,7 @@ import pytest
 from support.fake_vault import FakeVault
 
 from strongroom_node.cli.data_input import parse_data, parse_strings
-from strongroom_node.cli.failures import UsageFailed
+from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.streams import Streams
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from strongroom_node.cli.commands.server import SERVER, options_of
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import UsageFailed
+from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.flags import parse_flags
 from strongroom_node.cli.streams import Streams
 from strongroom_node.config.options import ServerOptions

@@ -5,7 +5,7 @@ import pytest
 from support.token_house import LIMITS, Stretches
 
 from strongroom_node.expiration import intents
-from strongroom_node.expiration.removal import SLICE
+from strongroom_node.expiration.revocation import SLICE
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.response import Response, Secret

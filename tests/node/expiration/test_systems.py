@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 from support.token_house import DAY, Stretches
 
 from strongroom_node.expiration import queue as queue_module
-from strongroom_node.expiration import removal as removal_module
+from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import systems as systems_module
 from strongroom_node.expiration.lease import Making
 from strongroom_node.sdk.errors import SystemUnreachable

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from support.token_house import DAY, LIMITS, Stretches, TokenHouse
 
 from strongroom_node.expiration import queue as queue_module
-from strongroom_node.expiration import removal as removal_module
+from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import tidy as tidy_module
 from strongroom_node.expiration import worker as worker_module
 from strongroom_node.expiration.index import due_key

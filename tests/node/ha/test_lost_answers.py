@@ -13,8 +13,8 @@ from strongroom_cluster.forwarding.outcome import ForwardUnknown
 from strongroom_node.ha import gateway as module
 from strongroom_node.ha.gateway import LEAD, Gateway
 from strongroom_node.ha.wire import decode_request, encode_answer
-from strongroom_node.http.answer import of_response
-from strongroom_node.http.unread import leave
+from strongroom_node.http.deferred_body import leave
+from strongroom_node.http.response import of_response
 from strongroom_node.sdk.errors import NotFound, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.crypto.entropy import random_uuid

@@ -19,7 +19,7 @@ from strongroom_node.ha.wire import (
     encode_answer,
     encode_request,
 )
-from strongroom_node.http.unread import leave
+from strongroom_node.http.deferred_body import leave
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse
 

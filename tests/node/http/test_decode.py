@@ -12,8 +12,8 @@ from support.node import running_node
 from strongroom_node.http.decode import read_path, read_query, read_request, token_of
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.fields import FORM_BYTES_MAX, read_body
-from strongroom_node.http.head import Head
 from strongroom_node.http.settings import JSONLimits, ListenerSettings
+from strongroom_node.http.wire.head import Head
 
 LIMITS = JSONLimits()
 FORM = "application/x-www-form-urlencoded"

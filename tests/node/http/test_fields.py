@@ -4,10 +4,10 @@ import time
 
 import pytest
 
-from strongroom_node.http.bounds import STRANGER_BYTES_MAX
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.fields import read_body, read_small_body
 from strongroom_node.http.forms import STRANGER_BYTES_MAX as FORM_BYTES_MAX
+from strongroom_node.http.json_limits import STRANGER_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
 
 FORM = "application/x-www-form-urlencoded"

@@ -9,11 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.edge import FakeCore, message
 
-from strongroom_node.http import states
-from strongroom_node.http.connection import Connection
-from strongroom_node.http.listener import Listener
 from strongroom_node.http.responder import CoreResponder
+from strongroom_node.http.server.connection import Connection
+from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.settings import JSONLimits, ListenerSettings
+from strongroom_node.http.wire import states
 
 SETTINGS = ListenerSettings(
     port=0,

@@ -7,10 +7,10 @@ import socket
 import pytest
 from support.edge import FakeCore, edge, message
 
-from strongroom_node.http import states
-from strongroom_node.http.answer import of_response
+from strongroom_node.http.response import of_response
 from strongroom_node.http.settings import Timeouts
 from strongroom_node.http.streaming import MAKING_SECONDS_MAX
+from strongroom_node.http.wire import states
 from strongroom_node.sdk.errors import Internal, Unavailable
 from strongroom_node.sdk.response import Response, Stream
 

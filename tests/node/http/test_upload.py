@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from support.edge import FakeCore, edge, message
 
-from strongroom_node.http import states
-from strongroom_node.http.head import Head
 from strongroom_node.http.upload import is_upload
+from strongroom_node.http.wire import states
+from strongroom_node.http.wire.head import Head
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.response import Response
 
@@ -184,7 +184,7 @@ async def test_a_client_that_sends_next_to_nothing_is_given_up(monkeypatch):
         connection = await node.connection()
         first = connection.deadline
         assert 0 < first <= node.listener.loop.time() + node.listener.settings.timeouts.body
-        monkeypatch.setattr("strongroom_node.http.pace.GRACE_SECONDS", -1.0)
+        monkeypatch.setattr("strongroom_node.http.server.transfer_rate.GRACE_SECONDS", -1.0)
         client.send(b"x")
         await node.until(lambda: taker.read == b"xx")
         assert 0 < connection.deadline < node.listener.loop.time()

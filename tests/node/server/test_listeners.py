@@ -7,8 +7,8 @@ from structlog.testing import capture_logs
 from support.certificates import DAY, Authority
 
 from strongroom_node.config.listener import ListenerConfig, ListenerTelemetry
+from strongroom_node.http.server.tls import load_certificates, make_context
 from strongroom_node.http.settings import JSONLimits, Timeouts
-from strongroom_node.http.tls import load_certificates, make_context
 from strongroom_node.server.listeners import certificate_readings, log_unusable_certificates, settings_of
 from strongroom_node.telemetry.metrics import Reading
 

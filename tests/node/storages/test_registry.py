@@ -10,7 +10,7 @@ from strongroom_cluster.forwarding.outcome import ForwardRefused
 from strongroom_cluster.store import open_store
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.core.cluster_side import Alone
+from strongroom_node.core.cluster.interface import Alone
 from strongroom_node.server.node import Node
 from strongroom_node.server.plan import log_settings, read_plan
 from strongroom_node.storages import registry

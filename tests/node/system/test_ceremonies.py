@@ -6,8 +6,8 @@ import json
 import pytest
 from support.node import running_node
 
-from strongroom_node.audit.auditing import Rules
 from strongroom_node.audit.devices.file import Folders
+from strongroom_node.audit.manager import Rules
 from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.sdk import errors
 from strongroom_storage.crypto.entropy import random_bytes

@@ -8,7 +8,7 @@ import pytest
 
 from strongroom_cluster.raft.stats import Traffic
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
-from strongroom_node.core.cluster_side import Alone
+from strongroom_node.core.cluster.interface import Alone
 from strongroom_node.telemetry.consensus import watch_consensus
 from strongroom_node.telemetry.metrics import DECLARED, Metrics
 

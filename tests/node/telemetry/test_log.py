@@ -35,7 +35,7 @@ def test_messages_come_out_under_their_logger(log, stream):
     ("given", "shown"),
     [
         ("core", "core"),
-        ("strongroom_node.core.ceremonies.keeper", "core"),
+        ("strongroom_node.core.ceremonies.seal_manager", "core"),
         ("strongroom.journal", "storage.journal"),
         ("strongroom_cluster.store", "storage.store"),
         ("", ""),

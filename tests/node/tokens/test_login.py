@@ -3,7 +3,7 @@ import pytest
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token_fields import TokenParams
-from strongroom_node.tokens import answers
+from strongroom_node.tokens import responses
 from strongroom_node.tokens.login import Place, draft, kind_of_token
 from strongroom_node.tokens.ttl import Limits
 
@@ -15,7 +15,7 @@ async def log_in(house, login, *identity_policies, kind="default-service"):
     place = Place("auth/userpass/login/ann", kind, LIMITS)
     decided = draft(login, "e1", identity_policies, place, house.clock())
     token, entry = await house.tokens.create(decided.entry)
-    return answers.auth(entry, token, identity_policies), decided.warnings
+    return responses.auth(entry, token, identity_policies), decided.warnings
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from support.node import running_node
 
-from strongroom_node.http.unread import leave
+from strongroom_node.http.deferred_body import leave
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestTooLarge, TooManyRequests
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.watch import BODY_BYTES_MAX

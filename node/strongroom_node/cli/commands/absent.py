@@ -4,7 +4,7 @@ from typing import Final
 
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import CommandFailed
+from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.cli.flags import Flag
 
 _FLAGS: Final = (

@@ -5,10 +5,10 @@ from typing import Any, Final
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_strings
-from strongroom_node.cli.failures import OK, SERVER_ERROR, UsageFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.go_format import plain
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.plain import plain
 
 DEVICE_KEYS: Final = ("type", "description", "options", "local", "path")
 

@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.login_methods import METHODS
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, UsageFailed
+from strongroom_node.cli.errors import OK, UsageFailed
 
 
 def _run_auth_help(context: Context) -> int:

@@ -7,10 +7,10 @@ from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.raft import DR_TOKEN
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed
+from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.go_format import plain
 from strongroom_node.cli.output import print_secret, print_value
-from strongroom_node.cli.plain import plain
 from strongroom_node.cli.table import key_value
 
 CONFIG_PATH: Final = "sys/storage/raft/autopilot/configuration"

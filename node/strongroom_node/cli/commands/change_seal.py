@@ -6,10 +6,10 @@ from strongroom_client.response import Body, Response
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.generate_root import read_share
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, UsageFailed
+from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.go_format import plain, wrap
 from strongroom_node.cli.output import print_value, print_warnings
-from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.table import columns
 
 _INIT_PATH: Final = "sys/seal-change/init"

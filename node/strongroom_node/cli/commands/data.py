@@ -7,10 +7,10 @@ from strongroom_client.response import ResponseEnvelope
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
-from strongroom_node.cli.failures import OK, SERVER_ERROR, UsageFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
+from strongroom_node.cli.go_format import plain
 from strongroom_node.cli.output import nothing_found, print_secret, print_value, print_warnings
-from strongroom_node.cli.plain import plain
 from strongroom_node.cli.table import table
 
 FORCE: Final = Flag("force", "Go on without key=value data.", kind="bool", aliases=("f",))

@@ -16,9 +16,9 @@ from strongroom_client.sync_client import SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.monitor import FORMATS, SILENCE_SECONDS_MAX
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
-from strongroom_node.cli.plain import wrap
+from strongroom_node.cli.go_format import wrap
 
 ASKED: Final = {
     "config": "sys/config/state/sanitized",

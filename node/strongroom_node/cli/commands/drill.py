@@ -15,7 +15,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.drill_load import TIMEOUT_SECONDS, Load
 from strongroom_node.cli.drill_report import build_report, format_report
 from strongroom_node.cli.drill_route import find_reachable_standbys, is_active_node
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import Progress

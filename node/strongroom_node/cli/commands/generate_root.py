@@ -9,10 +9,10 @@ from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.pgp_keys import read_key
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.go_format import plain, wrap
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.streams import NotTerminal
 from strongroom_node.cli.table import columns
 

@@ -7,10 +7,10 @@ from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.pgp_keys import read_key, read_keys
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.go_format import wrap
 from strongroom_node.cli.output import print_once, print_value, print_warnings
-from strongroom_node.cli.plain import wrap
 
 SHARES_DEFAULT: Final = 5
 THRESHOLD_DEFAULT: Final = 3

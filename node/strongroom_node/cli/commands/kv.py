@@ -8,8 +8,9 @@ from strongroom_node.cli.commands.data import print_listing, written
 from strongroom_node.cli.commands.kv_path import MOUNT, KVPath, resolve
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
+from strongroom_node.cli.go_format import human_seconds, is_duration_name, plain
 from strongroom_node.cli.output import (
     nothing_found,
     print_field,
@@ -17,7 +18,6 @@ from strongroom_node.cli.output import (
     print_value,
     print_warnings,
 )
-from strongroom_node.cli.plain import human_seconds, is_duration_name, plain
 from strongroom_node.cli.table import banner, key_value, map_banner
 
 _SECTION: Final = "Common Options"

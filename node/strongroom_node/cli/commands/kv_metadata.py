@@ -10,7 +10,7 @@ from strongroom_node.cli.commands.data import deleted, written
 from strongroom_node.cli.commands.kv import print_block, print_path
 from strongroom_node.cli.commands.kv_path import MOUNT, KVPath, resolve
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import nothing_found, print_secret, print_value, print_warnings
 

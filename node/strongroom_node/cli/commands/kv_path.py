@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 from strongroom_client.request import clean_path
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.engines import visible_engines, what_was_meant
-from strongroom_node.cli.failures import CommandFailed, UsageFailed
+from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
 
 MOUNT: Final = Flag(

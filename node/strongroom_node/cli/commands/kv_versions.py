@@ -8,7 +8,7 @@ from strongroom_node.cli.commands.data import deleted, written
 from strongroom_node.cli.commands.kv import no_such_version, pre_read
 from strongroom_node.cli.commands.kv_path import MOUNT, resolve
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import CommandFailed, UsageFailed
+from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.output import nothing_found, print_secret
 

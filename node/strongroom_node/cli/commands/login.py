@@ -12,10 +12,10 @@ from strongroom_node.cli.commands.credentials import Credentials, LoginFailed
 from strongroom_node.cli.commands.login_methods import METHODS
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_strings
-from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import OUTPUT, Flag
+from strongroom_node.cli.go_format import wrap
 from strongroom_node.cli.output import print_secret, secret_field
-from strongroom_node.cli.plain import wrap
 
 UNKNOWN_METHOD: Final = (
     'Unknown auth method: {method}. Use "{program} auth list" to see the complete list of auth methods. '

@@ -6,7 +6,7 @@ from typing import Final
 
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed
+from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import Flag
 
 

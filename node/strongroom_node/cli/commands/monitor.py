@@ -6,7 +6,7 @@ from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.sync_client import DryRun, iter_chunks
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
 
 LEVELS: Final = ("trace", "debug", "info", "warn", "error")

@@ -16,10 +16,10 @@ from strongroom_node.cli.commands.mounts import (
     tune_flags,
 )
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK
+from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.go_format import plain
 from strongroom_node.cli.output import print_reply_warnings
-from strongroom_node.cli.plain import plain
 
 DETAILED: Final = Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")
 

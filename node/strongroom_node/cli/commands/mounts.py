@@ -8,10 +8,10 @@ from strongroom_client.errors import ClientError
 from strongroom_client.response import Body
 from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.go_format import plain
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.plain import plain
 
 CONFIG_KEYS: Final = ("default_lease_ttl", "max_lease_ttl", "force_no_cache")
 MOUNT_KEYS: Final[Body] = {

@@ -6,7 +6,7 @@ from strongroom_client.request import clean_path
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.data import print_listing
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.output import print_secret, print_value
 

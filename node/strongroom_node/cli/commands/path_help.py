@@ -6,7 +6,7 @@ from strongroom_client.request import clean_path, encode_json
 from strongroom_client.response import sort_keys
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK
+from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT
 
 

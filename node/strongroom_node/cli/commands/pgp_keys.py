@@ -4,7 +4,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Sequence
 
 from strongroom_client.decoding import decode_document, detect_bom
-from strongroom_node.cli.failures import UsageFailed
+from strongroom_node.cli.errors import UsageFailed
 
 KEY_BYTES_MAX = 1024 * 1024
 ARMOR = b"-----BEGIN PGP PUBLIC KEY BLOCK-----"

@@ -7,7 +7,7 @@ from typing import Any, Final, Literal, NamedTuple
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.pki_health_config import PARENTS, HealthConfig, load_health_config
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.table import fitted

@@ -5,10 +5,10 @@ from typing import Any, Final
 from strongroom_client.response import Body, order_keys
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
+from strongroom_node.cli.go_format import plain
 from strongroom_node.cli.output import print_map, print_map_field, print_reply_warnings, print_value
-from strongroom_node.cli.plain import plain
 
 DETAIL_KEYS: Final = ("type", "name", "version", "builtin", "deprecation_status")
 INFO_KEYS: Final = ("args", "builtin", "command", "deprecation_status", "name", "sha256", "version")

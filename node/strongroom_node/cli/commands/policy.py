@@ -7,10 +7,10 @@ from strongroom_client.files import write_atomically
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.engines import CAPABILITIES, misplaced_paths, visible_engines
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.go_format import wrap
 from strongroom_node.cli.output import print_value, print_warnings
-from strongroom_node.cli.plain import wrap
 from strongroom_node.cli.streams import read_file
 
 

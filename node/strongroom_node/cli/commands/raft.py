@@ -5,10 +5,10 @@ from typing import Final
 from strongroom_client.decoding import decode_document
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.go_format import plain, wrap
 from strongroom_node.cli.output import print_secret, print_value
-from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.streams import read_file
 from strongroom_node.cli.table import table
 

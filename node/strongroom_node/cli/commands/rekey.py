@@ -6,10 +6,10 @@ from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.pgp_keys import read_keys
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, UsageFailed
+from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.go_format import plain, wrap
 from strongroom_node.cli.output import print_once, print_secret, print_value
-from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.streams import NotTerminal
 from strongroom_node.cli.table import key_value
 

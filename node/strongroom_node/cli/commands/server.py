@@ -9,7 +9,7 @@ from strongroom_client.durations import SECOND
 from strongroom_client.environment import variable
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import CommandFailed, UsageFailed
+from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
 from strongroom_node.config.options import DEV_LISTEN_ADDRESS, ServerOptions
 

@@ -11,10 +11,10 @@ from strongroom_node.cli.archive import Archive, ArchiveBroken, read_archive, re
 from strongroom_node.cli.archive_keys import KeyCounter
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.go_format import plain, wrap
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.plain import plain, wrap
 from strongroom_node.cli.progress import Counted, Progress, readable
 from strongroom_node.cli.table import table
 

@@ -11,7 +11,7 @@ from typing import Final
 from strongroom_client.response import Response
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import CommandFailed, UsageFailed
+from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import OUTPUT, Flag
 from strongroom_node.cli.output import print_secret
 from strongroom_node.cli.streams import read_file

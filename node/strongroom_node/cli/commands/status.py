@@ -5,10 +5,10 @@ from typing import Final
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, SERVER_ERROR, CommandFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.go_format import plain
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.plain import plain
 from strongroom_node.cli.table import key_value
 
 HELP: Final = """Prints whether the server is initialized and sealed, and its place in the cluster.

@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_client.durations import SECOND
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_secret, print_value
 

@@ -8,7 +8,7 @@ from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.commands.data import written
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
-from strongroom_node.cli.failures import CommandFailed, UsageFailed
+from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.streams import read_file
 
 

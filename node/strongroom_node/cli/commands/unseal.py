@@ -7,9 +7,9 @@ from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.status import join_status, leader_status, print_status
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.plain import plain, wrap
+from strongroom_node.cli.go_format import plain, wrap
 from strongroom_node.cli.streams import NotTerminal
 
 QUESTION: Final = "Unseal Key (will be hidden): "

@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_client.response import sort_keys
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.failures import OK, SERVER_ERROR
+from strongroom_node.cli.errors import OK, SERVER_ERROR
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.table import columns

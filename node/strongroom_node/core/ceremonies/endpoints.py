@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple
 
 from strongroom_node.core.ceremonies.bodies import InitBody, RekeyBody, RootBody, ShareBody, UnsealBody, read_body
-from strongroom_node.core.ceremonies.keeper import Keeper
-from strongroom_node.core.ceremonies.refusals import refusals
+from strongroom_node.core.ceremonies.errors import refusals
 from strongroom_node.core.ceremonies.rekey import Rekey
+from strongroom_node.core.ceremonies.seal_manager import Keeper
 from strongroom_node.sdk.errors import BadRequest, Sealed, UnsupportedOperation
 from strongroom_storage.seal.shares import decode_share
 

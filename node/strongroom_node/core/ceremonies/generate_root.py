@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from strongroom_node.core.ceremonies.bodies import RootBody
-from strongroom_node.core.ceremonies.custody import NO_PLAN, Custody
+from strongroom_node.core.ceremonies.errors import refusals
 from strongroom_node.core.ceremonies.pgp import read_recipient
-from strongroom_node.core.ceremonies.refusals import refusals
 from strongroom_node.core.ceremonies.rekey import require_entitled, require_replaceable
+from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, Custody
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_base62, random_uuid
 from strongroom_storage.seal.errors import CeremonyRefused, SealError

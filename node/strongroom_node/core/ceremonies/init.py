@@ -8,9 +8,9 @@ from typing import Any, Final
 from msgspec import structs
 
 from strongroom_node.core.ceremonies.bodies import InitBody
-from strongroom_node.core.ceremonies.custody import NO_PLAN, SEAL_CONFIG_PATH, Custody
+from strongroom_node.core.ceremonies.errors import refusals
 from strongroom_node.core.ceremonies.pgp import Recipient, encrypt_shares, read_recipient, read_recipients
-from strongroom_node.core.ceremonies.refusals import refusals
+from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, SEAL_CONFIG_PATH, Custody
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.seal.shares import SharePlan, split_key
 

@@ -10,11 +10,11 @@ from collections.abc import Mapping
 
 import structlog
 
-from strongroom_node.core.ceremonies.custody import (
+from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.root_key_store import (
     ROOT_KEY_PATH,
     Custody,
 )
-from strongroom_node.core.ceremonies.refusals import refusals
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.errors import NotActive
 

@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final
 
 from strongroom_node.core.ceremonies.bodies import RekeyBody
-from strongroom_node.core.ceremonies.custody import NO_PLAN, SEAL_CONFIG_PATH, Custody
+from strongroom_node.core.ceremonies.errors import refusals
 from strongroom_node.core.ceremonies.init import key_fields
 from strongroom_node.core.ceremonies.pgp import encrypt_shares, read_recipients
-from strongroom_node.core.ceremonies.refusals import refusals
+from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, SEAL_CONFIG_PATH, Custody
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_storage import codec
 from strongroom_storage.crypto.entropy import random_uuid

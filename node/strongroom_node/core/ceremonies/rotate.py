@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from strongroom_node.core.ceremonies.refusals import refusals
+from strongroom_node.core.ceremonies.errors import refusals
 from strongroom_node.sdk.durations import DurationInvalid, format_duration, parse_duration
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.barrier.barrier import Barrier

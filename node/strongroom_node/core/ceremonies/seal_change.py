@@ -10,8 +10,14 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_node.core.ceremonies.custody import NO_PLAN, RECOVERY_KEY_PATH, ROOT_KEY_PATH, Custody, wrap_probe
-from strongroom_node.core.ceremonies.refusals import refusals
+from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.root_key_store import (
+    NO_PLAN,
+    RECOVERY_KEY_PATH,
+    ROOT_KEY_PATH,
+    Custody,
+    wrap_probe,
+)
 from strongroom_node.core.ceremonies.seal_peers import ADOPT, CHECK, Peer, send_to_peers
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
 from strongroom_node.sdk.errors import BadRequest, Unavailable

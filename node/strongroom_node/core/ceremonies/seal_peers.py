@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, NamedTuple
 
 from strongroom_cluster.forwarding.outcome import Answer, Forwarded, ForwardRefused, ForwardUnknown
-from strongroom_node.core.ceremonies.custody import Custody, check_probe
+from strongroom_node.core.ceremonies.root_key_store import Custody, check_probe
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import RequestError

@@ -11,7 +11,7 @@ from typing import Final
 import structlog
 
 from strongroom_node.core.background import Background
-from strongroom_node.core.ceremonies.custody import ROOT_KEY_PATH, Custody
+from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, Custody
 from strongroom_storage.seal.errors import SealError, SealUnavailable
 from strongroom_storage.seal.protocol import Seal
 

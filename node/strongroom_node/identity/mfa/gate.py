@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from strongroom_node.identity.mfa import records
+from strongroom_node.identity.mfa.backoff import pause_left
 from strongroom_node.identity.mfa.factors import Factors, passcode_of
 from strongroom_node.identity.mfa.records import Enforcement, Method, TOTPSettings, Tries
 from strongroom_node.identity.mfa.services import confirm_for
 from strongroom_node.identity.mfa.services.service import CONFIRM_SECONDS_MAX, Caller, FactorRefused, Outside
 from strongroom_node.identity.mfa.store import MFAStore
-from strongroom_node.identity.mfa.tries import pause_left
 from strongroom_node.policy.parse import format_multierror
 from strongroom_node.policy.template import IdentityContext, render_template
 from strongroom_node.sdk.errors import PermissionDenied

@@ -13,8 +13,8 @@ from cryptography import x509
 from strongroom_node.config.addresses import split_address
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.http.sockets import bind_tcp
-from strongroom_node.http.tls import TLSInvalid, make_context
+from strongroom_node.http.server.sockets import bind_tcp
+from strongroom_node.http.server.tls import TLSInvalid, make_context
 from strongroom_node.server.certificates import kept_certificate
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.listeners import settings_of

@@ -11,7 +11,7 @@ from support.fake_kms import FakeKMS
 from support.house import House, forged_beside
 
 from strongroom_cluster.store import open_store
-from strongroom_node.core.ceremonies.custody import RECOVERY_CONFIG_PATH, RECOVERY_KEY_PATH
+from strongroom_node.core.ceremonies.root_key_store import RECOVERY_CONFIG_PATH, RECOVERY_KEY_PATH
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.seals.registry import make_seal
 from strongroom_storage.errors import LogFailed, NotActive

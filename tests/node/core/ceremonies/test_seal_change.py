@@ -6,14 +6,14 @@ from support.house import STATIC, House, forged_beside
 
 from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused
 from strongroom_node.core.ceremonies.bodies import RekeyBody
-from strongroom_node.core.ceremonies.custody import (
+from strongroom_node.core.ceremonies.recovery_verifier import build_verifier
+from strongroom_node.core.ceremonies.root_key_store import (
     JOIN_KEY_PATH,
     RECOVERY_KEY_PATH,
     RECOVERY_VERIFIER_PATH,
     ROOT_KEY_PATH,
     SEAL_CONFIG_PATH,
 )
-from strongroom_node.core.ceremonies.recovery_verifier import build_verifier
 from strongroom_node.core.ceremonies.seal_peers import ADOPT, Peer, handle_peer_request
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.seals.registry import make_seal

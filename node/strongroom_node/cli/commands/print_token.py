@@ -1,0 +1,20 @@
+"""`print token`."""
+
+from typing import Final
+
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK
+
+
+def _print_token(context: Context) -> int:
+    context.streams.line(context.token())
+    return OK
+
+
+TOKEN: Final = Command(
+    "",
+    "Prints the token later commands would use, from the environment or the token helper.",
+    _print_token,
+    has_client=False,
+)

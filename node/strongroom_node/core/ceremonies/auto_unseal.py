@@ -1,0 +1,155 @@
+"""Auto-unseal: unseals the barrier without operators as soon as the seal's KMS is reachable.
+
+The first attempt is part of startup, so a configuration that can never work stops the node. After that, a background
+task retries while the node reports that it is sealed and why.
+"""
+
+import asyncio
+import math
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+import structlog
+
+from strongroom_node.core.background import Background
+from strongroom_node.core.ceremonies.root_key_store import Custody
+from strongroom_node.sdk.errors import RequestError
+from strongroom_storage.errors import StorageError
+from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
+from strongroom_storage.seal.protocol import Seal
+
+FIRST_SECONDS_MAX: Final = 5.0
+"""How long startup waits for the first attempt. A healthy KMS responds in milliseconds."""
+
+_RETRY_SECONDS_FIRST: Final = 1.0
+_RETRY_SECONDS_MAX: Final = 30.0
+"""The backoff limit for an unreachable seal: about as often as an operator would check."""
+
+_LOOK_SECONDS: Final = 10.0
+"""How often to check whether another node has completed a pending seal migration."""
+
+Pause = Callable[[float], Awaitable[None]]
+
+log = structlog.get_logger("core")
+
+
+@dataclass(frozen=True, slots=True)
+class Trouble:
+    """Why auto-unseal has not succeeded yet. Times come from the injected clock."""
+
+    reason: str
+    since: float
+    next_attempt: float
+
+    def shown(self, now: float) -> dict[str, Any]:
+        """Return the fields for the seal status, which is unauthenticated."""
+        return {"reason": self.reason, "retry_seconds": max(math.ceil(self.next_attempt - now), 0)}
+
+
+class Opening:
+    """Retries auto-unseal until the barrier is unsealed, either by an attempt or by operators."""
+
+    def __init__(
+        self,
+        custody: Custody,
+        open_barrier: Callable[[bytes], Awaitable[None]],
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """Prepare for auto-unseal.
+
+        `open_barrier` receives the root key and acquires the ceremony lock. It does nothing once `is_over` is set.
+        """
+        self.trouble: Trouble | None = None
+        self.is_over = False
+        self._custody = custody
+        self._open_barrier = open_barrier
+        self._clock = clock
+        self._background = Background()
+        self._told_pending: bool | None = None
+
+    async def start(self, pause: Pause = asyncio.sleep) -> None:
+        """Try once, then retry in the background if the seal is unreachable. Call it again after initialization.
+
+        Raises SealConfigInvalid if the store has a different seal type, UnwrapFailed if this seal did not wrap the
+        stored key or that key does not unseal the store, and any error from preparing the node to serve.
+        """
+        await self._background.stop()
+        self.is_over = False
+        try:
+            async with asyncio.timeout(FIRST_SECONDS_MAX):
+                is_done = await self._attempt_unseal()
+        except (UnwrapFailed, RequestError) as error:
+            raise UnwrapFailed(f'seal "{self._custody.seal.kind}" does not open this store: {error}') from error
+        except TimeoutError:
+            self._record_failure(SealUnavailable("no answer yet"), _RETRY_SECONDS_FIRST)
+        except (SealUnavailable, SealRefused) as error:
+            self._record_failure(error, _RETRY_SECONDS_FIRST)
+        else:
+            if is_done:
+                return
+        self._background.start("opening", lambda: self._retry_unseal(pause))
+
+    def end(self) -> None:
+        """Record that the barrier was unsealed. If it is sealed later, it stays sealed until operators unseal it."""
+        self.is_over = True
+        self.trouble = None
+
+    async def stop(self) -> None:
+        """Stop retrying."""
+        self.end()
+        await self._background.stop()
+
+    async def _attempt_unseal(self) -> bool:
+        """Unseal the barrier if that is possible without operators. Return whether no retry is needed."""
+        custody = self._custody
+        custody.check_kind()
+        if not custody.is_initialized or not custody.barrier.is_sealed:
+            return True
+        guard = await custody.find_guard()
+        self._log_migration_state(guard)
+        if guard is not custody.seal:
+            return False
+        if not custody.seal.stores_keys:
+            return True
+        # The KMS call runs without the lock, so that operators are not blocked by an unresponsive KMS.
+        await self._open_barrier(await custody.open_root())
+        return True
+
+    def _log_migration_state(self, guard: Seal) -> None:
+        custody = self._custody
+        is_pending = guard is not custody.seal
+        if is_pending == self._told_pending:
+            return
+        self._told_pending = is_pending
+        if is_pending:
+            log.warning("seal migration is pending, unseal with -migrate", before=guard.kind, after=custody.seal.kind)
+        elif custody.old_seal is not None:
+            log.info("seal migration is done, the disabled seal can be taken away", disabled=custody.old_seal.kind)
+
+    async def _retry_unseal(self, pause: Pause) -> None:
+        wait = _RETRY_SECONDS_FIRST
+        while True:
+            await pause(_LOOK_SECONDS if self.trouble is None else wait)
+            if self.is_over:
+                return
+            try:
+                if await self._attempt_unseal():
+                    self.end()
+                    return
+                self.trouble, wait = None, _RETRY_SECONDS_FIRST
+            except (StorageError, RequestError) as error:
+                wait = min(wait * 2, _RETRY_SECONDS_MAX)
+                self._record_failure(error, wait)
+
+    def _record_failure(self, error: Exception, wait: float) -> None:
+        now = self._clock()
+        since = now if self.trouble is None else self.trouble.since
+        self.trouble = Trouble(str(error), since, now + wait)
+        seal = self._custody.seal
+        fields = {"kind": seal.kind, "seal": repr(seal), "reason": str(error), "retry_seconds": wait}
+        if isinstance(error, SealUnavailable):
+            log.warning("seal unavailable", **fields)
+        else:
+            log.error("seal does not open the barrier", **fields)

@@ -1,0 +1,361 @@
+"""The `Keeper`: the single object through which a node is initialized, unsealed, sealed and rekeyed."""
+
+import asyncio
+import base64
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+import structlog
+
+from strongroom_node.core.background import Background
+from strongroom_node.core.ceremonies.auto_unseal import Opening
+from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
+from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.generate_root import GenerateRoot
+from strongroom_node.core.ceremonies.init import check_init, make_keys
+from strongroom_node.core.ceremonies.migration import Migration
+from strongroom_node.core.ceremonies.rekey import Rekey, Succeed, nothing_more
+from strongroom_node.core.ceremonies.root_key_store import Custody, NodeFacts
+from strongroom_node.core.ceremonies.seal_change import SealChange
+from strongroom_node.core.ceremonies.seal_health import SealWatch
+from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.core.ceremonies.staged_seal import StagedSeal
+from strongroom_node.core.ceremonies.unseal import Newcomer, Unsealing
+from strongroom_node.sdk.errors import BadRequest, Internal
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import NotActive, RootKeyInvalid
+from strongroom_storage.seal.errors import SealError
+from strongroom_storage.seal.protocol import Seal
+from strongroom_storage.seal.shares import decode_share
+
+log = structlog.get_logger("core")
+
+JOINING_SECONDS_MAX = 30.0
+"""How long the last unseal request waits for a joining node's data.
+
+The transfer continues afterwards, but clients time out after a minute.
+"""
+
+INVITING_SECONDS_MAX = 5.0
+"""How long a share waits for a joining node's invitation: enough for two join attempts."""
+
+
+async def _do_nothing(*_arguments: str) -> None:
+    """Do nothing; the default for callbacks that the core does not provide."""
+
+
+def _build_empty_facts() -> NodeFacts:
+    return NodeFacts(version="", build_date="", storage_type="")
+
+
+class Keeper:
+    """The ceremonies of one node, independent of transport. Methods return Vault's JSON or raise RequestError."""
+
+    def __init__(
+        self,
+        barrier: Barrier,
+        seal: Seal,
+        *,
+        make_root_token: Callable[[], Awaitable[str]],
+        on_unsealed: Callable[[], Awaitable[None]],
+        on_sealing: Callable[[], Awaitable[None]] = _do_nothing,
+        discard_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
+        before_init: Callable[[], Awaitable[None]] = _do_nothing,
+        succeed: Succeed = nothing_more,
+        facts: Callable[[], NodeFacts] = _build_empty_facts,
+        old_seal: Seal | None = None,
+        peers: Callable[[], Mapping[str, Peer]] = dict,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """Create the keeper. Callbacks run with its lock held, so they must not call it.
+
+        `on_unsealed` prepares the node to serve and creates a new cluster's initial records. It runs with the barrier
+        unsealed, after every unseal and once during init. `on_sealing` stops serving, including anything that a failed
+        `on_unsealed` started; the barrier is sealed when it returns.
+
+        `before_init` makes the log accept writes, if that requires a cluster. `succeed` is called before a new root key
+        takes effect, and returns the records to replace with it.
+
+        `make_root_token` stores and returns a root token, and `discard_root_token` revokes one that could not be
+        delivered. `old_seal` is the configuration's disabled seal, the source of a migration. `peers` returns the other
+        nodes.
+        """
+        self.custody = Custody(barrier, seal, old_seal)
+        self._barrier = barrier
+        self._make_root_token = make_root_token
+        self._on_unsealed = on_unsealed
+        self._on_sealing = on_sealing
+        self._before_init = before_init
+        self._facts = facts
+        self._clock = clock
+        self._migration = Migration(self.custody)
+        self._unsealing = Unsealing(self.custody, self._migration)
+        self.asks_to_join = False
+        """Whether this node is trying to join a cluster."""
+        self._has_seal = asyncio.Event()
+        """Set once the required shares are known, because this node was invited or initialized."""
+        self._seals_work = Background()  # runs until the node stops or the seal changes
+        self._staging = Background()  # runs until the node stops
+        self._watching = Background()  # runs while the node is unsealed
+        self.watch = SealWatch(seal, self.tend, clock)
+        self.opening = Opening(self.custody, self._auto_unseal, clock)
+        self.rekey = Rekey(self.custody, succeed, is_recovery=False)
+        self.rekey_recovery = Rekey(self.custody, nothing_more, is_recovery=True)
+        self.generate_root = GenerateRoot(self.custody, make_root_token, discard_root_token)
+        self.staged = StagedSeal(self.custody, self._use_seal)
+        self.seal_change = SealChange(self.custody, self.staged, peers)
+
+    @property
+    def is_initialized(self) -> bool:
+        """Return whether this node has keys, or has been invited to an initialized cluster."""
+        return self.custody.is_initialized or self._unsealing.is_invited
+
+    @property
+    def is_sealed(self) -> bool:
+        """Return whether the barrier is sealed."""
+        return self._barrier.is_sealed
+
+    @property
+    def has_recovery_keys(self) -> bool:
+        """Return whether the seal is an auto-unseal seal, for which operators hold recovery keys."""
+        return self.custody.seal.stores_keys
+
+    async def start(self, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
+        """Auto-unseal at startup if the seal supports it, retrying in the background while it is unreachable.
+
+        Raises what `Opening.start` raises.
+        """
+        for seal in (self.custody.seal, self.custody.old_seal):
+            if seal is not None:
+                self._seals_work.start("seal", seal.run)
+        self._staging.start("staged seal", self.staged.run)
+        await self.opening.start(pause)
+
+    def stage_seal(self, seal: Seal | None) -> None:
+        """Stage the seal of a reloaded configuration, or none. Cancels a seal change: its keys were for another."""
+        self.seal_change.forget()
+        self.staged.replace(seal)
+
+    @property
+    def seal_unreachable_seconds(self) -> float:
+        """Return how long the auto-unseal seal has been known to be unhealthy; 0 if it is healthy."""
+        trouble = self.opening.trouble
+        if self.is_sealed and trouble is not None:
+            return self._clock() - trouble.since
+        return self.watch.unreachable_seconds
+
+    async def tend(self) -> None:
+        """Commit a migration prepared on this node, and rewrap the stored keys with the seal's current key.
+
+        A standby leaves both to the active node, so call this again when it becomes active. Raises StorageError.
+        """
+        await self.custody.alone(self._maintain_seal)
+
+    async def tend_when_elected(self) -> None:
+        """Run `tend` on a node that became active. If the seal fails, the seal watch retries at its own interval."""
+        try:
+            await self.tend()
+        except SealError as error:
+            log.warning("stored keys were not wrapped anew", kind=self.custody.seal.kind, reason=str(error))
+
+    async def init(self, body: InitBody) -> dict[str, Any]:
+        """Generate the first keys and a root token. With a Shamir seal the node is then sealed, as in Vault."""
+        return await self.custody.alone(lambda: self._initialize_cluster(body))
+
+    async def unseal(self, body: UnsealBody) -> dict[str, Any]:
+        """Submit one share or reset the progress, and return the seal status. Raises BadRequest for wrong shares."""
+        if body.reset:
+            if not self.is_sealed:
+                raise BadRequest("vault is unsealed")
+            self._unsealing.reset()
+            return self.seal_status()
+        if not body.key:
+            raise BadRequest("'key' must be specified in request body as JSON, or 'reset' set to true")
+        with refusals():
+            share = decode_share(body.key)
+        if self.asks_to_join and not self.is_initialized:
+            await self._wait_for_invitation()
+        taking = self.custody.alone(lambda: self._take_share(share, migrate=body.migrate))
+        limit = JOINING_SECONDS_MAX if self._unsealing.is_invited else None
+        try:
+            async with asyncio.timeout(limit) as waiting:
+                await taking
+        except TimeoutError:
+            if not waiting.expired():
+                raise
+        return self.seal_status()
+
+    async def welcome(self, newcomer: Newcomer) -> None:
+        """Accept an invitation to a cluster: join immediately with auto-unseal, or else wait for key shares.
+
+        Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
+        SealUnavailable.
+        """
+        await self.custody.alone(lambda: self._accept_invitation(newcomer))
+
+    async def seal(self) -> None:
+        """Seal the barrier and discard all keys and ceremonies. Does nothing if the node is already sealed."""
+        await self.custody.alone(self._seal_if_unsealed)
+
+    async def stop_opening(self) -> None:
+        """Stop auto-unseal, and wait for an attempt in progress to finish."""
+        await self.opening.stop()
+        self._unsealing.give_up()
+        await self.custody.alone(_do_nothing)
+
+    async def lock_out(self) -> None:
+        """Finish sealing after the store was replaced by one with different keys. The barrier is already sealed.
+
+        An auto-unseal seal then unseals the new store. Raises what `Opening.start` raises.
+        """
+        await self.custody.alone(self._seal_barrier)
+        await self.opening.start()
+
+    async def stop(self) -> None:
+        """Seal at shutdown, without calling `on_sealing`: the core does its own cleanup."""
+        await self.opening.stop()
+        await self._staging.stop()
+        await self.custody.alone(self._shut_down)
+
+    def seal_status(self) -> dict[str, Any]:
+        """Return Vault's seal status, which is available in every state."""
+        facts = self._facts()
+        status: dict[str, Any] = {
+            "type": self.custody.seal.kind,
+            "initialized": self.is_initialized,
+            "sealed": self.is_sealed,
+            **self._unsealing.status(),
+            "version": facts.version,
+            "build_date": facts.build_date,
+            "migration": self.is_initialized and self._migration.is_pending,
+        }
+        if self.is_sealed and self.opening.trouble is not None:
+            status["seal_unavailable"] = self.opening.trouble.shown(self._clock())
+        if not self.is_sealed:
+            status |= {"cluster_name": facts.cluster_name, "cluster_id": facts.cluster_id}
+        if facts.is_removed:
+            status["removed_from_cluster"] = True
+        status["recovery_seal"] = self.has_recovery_keys
+        if self.has_recovery_keys:
+            status["recovery_seal_type"] = "shamir"
+        return status | {"storage_type": facts.storage_type}
+
+    async def _wait_for_invitation(self) -> None:
+        try:
+            async with asyncio.timeout(INVITING_SECONDS_MAX):
+                await self._has_seal.wait()
+        except TimeoutError:
+            raise BadRequest("Vault is not initialized, and no member of a cluster has invited this node yet") from None
+
+    async def _initialize_cluster(self, body: InitBody) -> dict[str, Any]:
+        if self._unsealing.is_invited:
+            raise BadRequest("Vault is already initialized")
+        order = await check_init(body, self.custody)
+        await self._before_init()
+        keys = await make_keys(order, self.custody)
+        self._has_seal.set()
+        log.info("initialized", seal=self.custody.seal.kind, shares=order.plan.shares)
+        token, warnings = "", list(order.warnings)
+        try:
+            await self._open(keys.root_key)
+            token = await self._make_root_token()
+        except Exception as error:  # noqa: BLE001  -- whatever failed, the shares exist only here and must be returned
+            # not log.exception: a renderer that shows local variables would print the root key
+            log.error("no root token made at init, use generate-root", error=type(error).__name__, reason=str(error))  # noqa: TRY400  -- see above
+            warnings.append(keys.explain_missing_token(str(error) or type(error).__name__))
+        if token and order.root_recipient is not None:
+            token = base64.b64encode(order.root_recipient.encrypt(token.encode())).decode()
+        if not self.custody.seal.stores_keys and not self.is_sealed:
+            await self._seal_barrier()
+        return keys.build_response(token, warnings)
+
+    async def _take_share(self, share: bytes, *, migrate: bool) -> None:
+        if self.is_sealed and (root_key := await self._unsealing.take(share, migrate=migrate)) is not None:
+            await self._open(root_key)
+
+    async def _accept_invitation(self, newcomer: Newcomer) -> None:
+        root_key = await self._unsealing.welcome(newcomer)
+        self._has_seal.set()
+        if root_key is not None:
+            await self._open(root_key)
+
+    async def _auto_unseal(self, root_key: bytes) -> None:
+        async def step() -> None:
+            if self.is_sealed and not self.opening.is_over:
+                await self._open(root_key)
+
+        await self.custody.alone(step)
+
+    async def _maintain_seal(self) -> None:
+        if not self.is_sealed:
+            await self._migration.commit()
+            await self._rewrap_keys()
+
+    async def _seal_if_unsealed(self) -> None:
+        if not self.is_sealed:
+            await self._seal_barrier()
+            log.info("sealed")
+
+    async def _use_seal(self, seal: Seal) -> None:
+        if seal.stores_keys != self.has_recovery_keys:
+            # A rekey was planned for the other kind of shares: it would leave one unseal key, or hand out useless keys.
+            self.rekey.forget()
+            self.rekey_recovery.forget()
+        self.custody.use_seal(seal)
+        self.seal_change.forget()
+        await self._watching.stop()
+        await self._seals_work.stop()
+        self._seals_work.start("seal", seal.run)
+        self.watch = SealWatch(seal, self.tend, self._clock)
+        if self.has_recovery_keys and not self.is_sealed:
+            self._watching.start("seal watch", self.watch.run)
+
+    async def _shut_down(self) -> None:
+        await self._seals_work.stop()
+        await self._watching.stop()
+        self._reset_ceremonies()
+        self._barrier.seal()
+
+    async def _open(self, root_key: bytes) -> None:
+        """Unseal the barrier and prepare to serve. Seal it again if that fails."""
+        try:
+            self._barrier.unseal(root_key)
+        except RootKeyInvalid as error:
+            self._migration.forget()
+            raise Internal("the stored root key does not open the keyring") from error
+        try:
+            await self._migration.commit()
+            await self._on_unsealed()
+            await self._migration.commit()  # a cluster node can write only now, if it is active
+        except BaseException:
+            await self._seal_barrier()
+            raise
+        self.opening.end()
+        if self.has_recovery_keys:
+            self._watching.start("seal watch", self.watch.run)
+        log.info("unsealed")
+
+    def _reset_ceremonies(self) -> None:
+        for ceremony in (self.rekey, self.rekey_recovery, self.generate_root, self.seal_change):
+            ceremony.forget()
+        self._migration.forget()
+        self._unsealing.reset()
+
+    async def _seal_barrier(self) -> None:
+        await self._watching.stop()
+        self._reset_ceremonies()
+        try:
+            await self._on_sealing()
+        finally:
+            self._barrier.seal()
+
+    async def _rewrap_keys(self) -> None:
+        """Rewrap the stored keys after the seal's key has rotated. A standby leaves this to the active node."""
+        records = await self.custody.rewrapped()
+        if records:
+            try:
+                await self._barrier.put_plain(records)
+            except NotActive:
+                return
+            log.info("stored keys wrapped with the current seal key", records=len(records))

@@ -1,0 +1,137 @@
+"""Unsealing with key shares, including on an uninitialized node that has been invited to a cluster."""
+
+from typing import Any, Protocol
+
+from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.migration import Migration
+from strongroom_node.core.ceremonies.root_key_store import Custody
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.crypto.secret import SecretBytes
+from strongroom_storage.seal.errors import ShareInvalid
+from strongroom_storage.seal.progress import UnsealProgress
+from strongroom_storage.seal.shares import SharePlan, check_belongs, check_share, join_key
+
+
+class Newcomer(Protocol):
+    """This node's pending membership in a cluster that has invited it."""
+
+    @property
+    def seal_kind(self) -> str:
+        """Return the cluster's seal type."""
+        ...
+
+    @property
+    def plan(self) -> SharePlan:
+        """Return the cluster's share count and threshold."""
+        ...
+
+    @property
+    def wrapped_join_key(self) -> bytes:
+        """Return the wrapped join key, which the seal must unwrap."""
+        ...
+
+    async def enter(self, join_key: SecretBytes) -> None:
+        """Join the cluster, and return once its keys are stored on this node. Raises BadRequest or Unavailable."""
+        ...
+
+    def give_up(self) -> None:
+        """Make `enter` return soon. Safe to call whether or not it is running."""
+        ...
+
+
+class Unsealing:
+    """Collects the key shares submitted to this node until they unwrap the root key.
+
+    `take` and `welcome` are ceremony steps: call them with the ceremony lock held.
+    """
+
+    def __init__(self, custody: Custody, migration: Migration) -> None:
+        self._custody = custody
+        self._migration = migration
+        self._progress = UnsealProgress()
+        self._newcomer: Newcomer | None = None
+
+    @property
+    def is_invited(self) -> bool:
+        """Return whether the expected shares are those of a cluster that this node is joining."""
+        return self._newcomer is not None
+
+    def status(self) -> dict[str, Any]:
+        """Return the threshold, share count, progress and nonce for the seal status."""
+        plan = self._get_share_plan()
+        progress = self._progress
+        return {"t": plan.threshold, "n": plan.shares, "progress": progress.count, "nonce": progress.nonce}
+
+    async def take(self, share: bytes, *, migrate: bool) -> bytes | None:
+        """Submit one share, and return the root key at the threshold. Raises BadRequest for wrong shares."""
+        custody = self._custody
+        if not custody.is_initialized and self._newcomer is None:
+            raise BadRequest("Vault is not initialized")
+        with refusals("invalid key: "):
+            check_share(share)
+        is_migration = await self._migration.admit(migrate=migrate)
+        threshold = self._get_share_plan().threshold
+        if threshold < 1:
+            raise BadRequest("no recovery key found")
+        with refusals("invalid key: "):
+            check_belongs(share, threshold)
+        shares = self._progress.offer(share, threshold, random_uuid())
+        if shares is None:
+            return None
+        try:
+            key = join_key(shares, threshold)
+        except ShareInvalid as error:
+            raise BadRequest(f"invalid key: failed to compute combined key: {error}") from error
+        with refusals("unable to retrieve stored keys: invalid key: failed to decrypt keys from storage: "):
+            if self._newcomer is not None and not custody.is_initialized:
+                await self._join_cluster(self._newcomer, key)
+            if custody.guard.stores_keys:
+                await custody.check_recovery_key(key)
+            root_key = await custody.open_root(None if custody.guard.stores_keys else key)
+        if is_migration:
+            await self._migration.prepare(root_key, key)
+        return root_key
+
+    async def welcome(self, newcomer: Newcomer) -> bytes | None:
+        """Accept an invitation. With auto-unseal, join and return the root key; otherwise return None.
+
+        Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
+        SealUnavailable.
+        """
+        custody = self._custody
+        if custody.is_initialized:
+            return None
+        if newcomer.seal_kind != custody.seal.kind:
+            raise BadRequest(
+                f'the cluster is sealed with "{newcomer.seal_kind}" and this node\'s configuration says'
+                f' "{custody.seal.kind}"'
+            )
+        self._newcomer = newcomer
+        if not custody.seal.stores_keys:
+            return None
+        try:
+            await self._join_cluster(newcomer, None)
+        except BaseException:
+            self._newcomer = None
+            raise
+        return await custody.open_root()
+
+    def reset(self) -> None:
+        """Discard the shares submitted so far."""
+        self._progress.reset()
+
+    def give_up(self) -> None:
+        """Stop waiting for the cluster's data, which can take minutes, or forever if no member is reachable."""
+        if self._newcomer is not None:
+            self._newcomer.give_up()
+
+    async def _join_cluster(self, newcomer: Newcomer, unseal_key: bytes | None) -> None:
+        """Unwrap the join key and join the cluster. Raises UnwrapFailed for wrong shares."""
+        await newcomer.enter(await self._custody.open_join_key(newcomer.wrapped_join_key, unseal_key))
+        self._newcomer = None
+
+    def _get_share_plan(self) -> SharePlan:
+        """Return the share plan in use, which is the inviting cluster's while this node is uninitialized."""
+        newcomer = self._newcomer
+        return self._custody.authority() if self._custody.is_initialized or newcomer is None else newcomer.plan

@@ -1,0 +1,1 @@
+"""The core's view of its cluster: one interface, its implementations for Raft and PostgreSQL, and joining."""

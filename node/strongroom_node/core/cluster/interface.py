@@ -1,0 +1,223 @@
+"""The interface between a node's lifecycle and its cluster, which each storage type implements."""
+
+from collections.abc import Callable, Coroutine, Mapping
+from typing import Any, Protocol
+
+from strongroom_cluster.forwarding.outcome import Answer, Forwarded
+from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.core.cluster.join import Joining
+from strongroom_node.ha.auto_snapshots import AutoSnapshots
+from strongroom_node.ha.drill import DrillCluster
+from strongroom_node.ha.gateway import Gateway
+from strongroom_node.ha.restorer import Restorer
+from strongroom_node.ha.snapshots import Snapshots
+from strongroom_node.telemetry.metrics import Metrics
+
+Loop = Callable[[], Coroutine[Any, Any, None]]
+
+
+class Peers(Protocol):
+    """Handlers for messages from other nodes, other than forwarded client requests."""
+
+    async def heard(self, node_id: str, payload: bytes) -> None:
+        """Record another node's echo on the active node. Raises BadRequest."""
+        ...
+
+    async def answer(self, request: Forwarded) -> Answer:
+        """Handle a peer request that any node serves, whether active or not. Raises ForwardRefused."""
+        ...
+
+
+class Archives(Protocol):
+    """Snapshot and restore of a cluster's full state."""
+
+    @property
+    def snapshots(self) -> Snapshots:
+        """Return the component that creates snapshots."""
+        ...
+
+    @property
+    def auto_snapshots(self) -> AutoSnapshots:
+        """Return the scheduler of automated snapshots."""
+        ...
+
+    @property
+    def restorer(self) -> Restorer:
+        """Return the component that replaces the full state with a snapshot."""
+        ...
+
+
+class ClusterSide(Protocol):
+    """A core's view of its cluster, created by its storage as listed in `storages/registry.py`.
+
+    `enter` is called after each unseal, and `leave` before each seal.
+    """
+
+    @property
+    def node_id(self) -> str:
+        """Return this node's ID in the cluster, or "" for a standalone node."""
+        ...
+
+    @property
+    def gateway(self) -> Gateway | None:
+        """Return the gateway that selects the node for a request, or None if this node handles all requests."""
+        ...
+
+    @property
+    def peers(self) -> Peers | None:
+        """Return the handlers for peer messages, or None if there are no peers."""
+        ...
+
+    @property
+    def archives(self) -> Archives | None:
+        """Return the snapshot components, or None if the storage is backed up by copying its files."""
+        ...
+
+    @property
+    def drill_cluster(self) -> DrillCluster | None:
+        """Return the cluster interface for failover drills, or None if there are no other nodes."""
+        ...
+
+    @property
+    def joining(self) -> Joining | None:
+        """Return the component that joins an uninitialized node to a cluster, or None if the storage needs none."""
+        ...
+
+    @property
+    def is_removed(self) -> bool:
+        """Return whether this node has been removed from its cluster."""
+        ...
+
+    @property
+    def is_alone(self) -> bool:
+        """Return whether this is the only node that can acknowledge writes."""
+        ...
+
+    @property
+    def are_reads_failing(self) -> bool:
+        """Return whether this node is unable to confirm that its state is current."""
+        ...
+
+    def loops(self) -> Mapping[str, Loop]:
+        """Return the named loops that run while the node is unsealed."""
+        ...
+
+    def duties(self) -> Mapping[str, Loop]:
+        """Return the named loops that run while this node is active."""
+        ...
+
+    async def found(self) -> None:
+        """Bootstrap a cluster of this node, before it has any key. Raises BadRequest if it already belongs to one."""
+        ...
+
+    async def enter(self) -> None:
+        """Start participating in the cluster after an unseal. Raises BadRequest or Unavailable."""
+        ...
+
+    async def begin(self) -> None:
+        """Prepare a newly active node, before its duties start."""
+        ...
+
+    async def leave(self) -> None:
+        """Stop participating in the cluster."""
+        ...
+
+    def close(self) -> None:
+        """Stop the threads after the node has left for the last time."""
+        ...
+
+    async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
+        """Send the next root key to the other nodes, and return the records to commit when it takes effect."""
+        ...
+
+    def list_peers(self) -> Mapping[str, Peer]:
+        """Return every other node by its id, whether or not it is reachable."""
+        ...
+
+    async def hand_over(self) -> bool:
+        """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
+        ...
+
+    async def step_down(self) -> None:
+        """Step down as the active node, if another node can take over."""
+        ...
+
+    def leader(self, active_since: str) -> dict[str, Any]:
+        """Return the body of `sys/leader`."""
+        ...
+
+    def nodes(self) -> list[dict[str, Any]]:
+        """Return all nodes, for `sys/ha-status`."""
+        ...
+
+    def when_changed(self, listener: Callable[[], None]) -> None:
+        """Call `listener` whenever `is_alone` may have changed or the full state may have been replaced."""
+        ...
+
+    def watch(self, metrics: Metrics) -> None:
+        """Register the cluster's metrics."""
+        ...
+
+
+class Alone:
+    """The `ClusterSide` of a standalone node, whose storage is not shared."""
+
+    node_id = ""
+    gateway = None
+    peers = None
+    archives = None
+    drill_cluster = None
+    joining = None
+    is_removed = are_reads_failing = False
+    is_alone = True
+
+    def __init__(self, _core: object) -> None:
+        """Ignore the core, which a standalone node does not need here."""
+
+    def loops(self) -> Mapping[str, Loop]:
+        """Return no loops."""
+        return {}
+
+    duties = loops
+
+    async def found(self) -> None:
+        """Do nothing: there is no cluster."""
+
+    enter = begin = leave = step_down = found
+
+    def close(self) -> None:
+        """Do nothing: there are no threads."""
+
+    async def renewed(self, _root_key: bytes) -> Mapping[str, bytes | None]:
+        """Return no records: no other node holds the root key."""
+        return {}
+
+    def list_peers(self) -> Mapping[str, Peer]:
+        """Return no peers: there is no other node."""
+        return {}
+
+    async def hand_over(self) -> bool:
+        """Return False: no other node can take over."""
+        return False
+
+    def leader(self, _active_since: str) -> dict[str, Any]:
+        """Return Vault's response for a storage without high availability."""
+        return {
+            "ha_enabled": False,
+            "is_self": False,
+            "active_time": "0001-01-01T00:00:00Z",
+            "leader_address": "",
+            "leader_cluster_address": "",
+            "performance_standby": False,
+            "performance_standby_last_remote_wal": 0,
+        }
+
+    def nodes(self) -> list[dict[str, Any]]:
+        """Return no nodes, as Vault does."""
+        return []
+
+    def when_changed(self, _listener: Callable[[], None]) -> None:
+        """Ignore the listener: nothing ever changes."""
+
+    def watch(self, _metrics: Metrics) -> None:
+        """Register no metrics."""

@@ -1,0 +1,347 @@
+"""The `ClusterSide` for PostgreSQL storage. Any node that can unseal is a member; there is no join step."""
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+import structlog
+from msgspec import msgpack
+
+from strongroom_cluster.changes import note_act
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.formats import NEWEST
+from strongroom_cluster.forwarding.outcome import Answer, Forwarded
+from strongroom_cluster.postgresql.store import PostgresqlStore
+from strongroom_node.core import status
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
+from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.core.cluster.interface import Loop
+from strongroom_node.ha.authority import AuthorityStore
+from strongroom_node.ha.auto_snapshots import AutoSnapshots
+from strongroom_node.ha.certificate import NodeCertificate
+from strongroom_node.ha.cluster import ECHO, ECHO_SECONDS
+from strongroom_node.ha.drill_record import Standbys
+from strongroom_node.ha.gateway import KIND, Gateway
+from strongroom_node.ha.moving import ADDRESS, has_left
+from strongroom_node.ha.readiness import Readiness
+from strongroom_node.ha.restorer import Restorer
+from strongroom_node.ha.roster import NodeRecord, Roster, decode_echo, own_record, shown, shown_leader
+from strongroom_node.ha.snapshot_folder import AllowedFolders
+from strongroom_node.ha.snapshots import Snapshots
+from strongroom_node.ha.succession import Succession
+from strongroom_node.registration.lock import ConsulLock
+from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
+from strongroom_node.telemetry.consensus import of_snapshots
+from strongroom_node.telemetry.metrics import Metrics, Reading
+from strongroom_node.telemetry.series import WatchedCounter, WatchedSummary
+from strongroom_storage.errors import StorageError
+
+if TYPE_CHECKING:
+    from strongroom_node.core.core import Core
+
+_log = structlog.get_logger("core.ha")
+
+LEADER_SECONDS_MAX: Final = 5.0
+"""How long an unseal waits for a leader: longer than a stalled leader retains leadership."""
+
+FOUNDING_SECONDS_MAX: Final = 60.0
+"""How long an uninitialized node may hold leadership."""
+
+FORMAT_INTERVAL_SECONDS: Final = 5.0
+
+FORGOTTEN_SECONDS: Final = 3600.0
+"""A node that has been unreachable this long is removed from the roster. It is added again if it returns."""
+
+
+class PostgresqlSide:
+    """The implementation of `ClusterSide` for PostgreSQL. Node records are stored as they are with Raft."""
+
+    joining = None
+    is_removed = is_alone = False
+
+    def __init__(self, store: PostgresqlStore, core: "Core", lock: ConsulLock | None = None) -> None:
+        """Create the cluster components. With a `lock`, this node competes for leadership only while it holds it."""
+        config, parts = core.config, core.parts
+        self.node_id = store.settings.node_id
+        self.store, self.log = store, store.log
+        self.authority = AuthorityStore(store.barrier, core.now)
+        self.roster = Roster(store.barrier, time.monotonic)
+        self.succession = Succession(store, self._lock_out)
+        self.gateway = Gateway(
+            store.log,
+            core.pipeline.handle,
+            parts.router.where,
+            store.forward,
+            self.active_address,
+            parts.settings.cluster_id,
+            store.traces,
+            parts.router.answers_again,
+        )
+        self.snapshots = Snapshots(store, partial(status.origin, parts, core.keeper), core.now)
+        folders = AllowedFolders(store.folder, config.snapshot_dirs)
+        self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, lambda: parts.metrics, core.now)
+        self.restorer = Restorer(store, store.restoration, self, core.keeper.custody, self.active_address)
+        self.is_frozen = False
+        self.peers = self.archives = self.drill_cluster = self
+        self._core = core
+        self._own = own_record(config.api_addr, config.cluster_addr, PRODUCT_VERSION)
+        self._readiness = Readiness(store.log)
+        self._certificate = NodeCertificate(self.authority, self.node_id, store.connect, core.now)
+        self._was_initialized = False
+        self._founding: asyncio.TimerHandle | None = None
+        self._lock = lock
+        if lock is not None:
+            keyring = store.barrier.keyring
+            store.log.may_try = lambda: lock.is_held or not keyring.is_initialized  # init needs no lock
+        store.log.after_apply(self._after_apply)
+        store.on_replaced.append(self._on_state_replaced)
+
+    # --- lifecycle
+
+    async def found(self) -> None:
+        """Acquire leadership so that keys can be written. Raises BadRequest if another node is initializing."""
+        self._compete_for_leadership()
+        await self._wait_until(lambda: self.log.is_active)
+        if not self.log.is_active or self.store.barrier.keyring.is_initialized:
+            await self._release_leadership()
+            raise BadRequest("another node is being initialized, or was: look at its status")
+        self._founding = asyncio.get_running_loop().call_later(FOUNDING_SECONDS_MAX, self._give_up_founding)
+
+    def _give_up_founding(self) -> None:
+        """Release leadership if the node is still sealed: a node without keys must not remain leader."""
+        if self.store.barrier.is_sealed:
+            self._core.afterwards.start("founding", self._release_leadership)
+
+    def _compete_for_leadership(self) -> None:
+        """Start competing for leadership."""
+        if self._lock is not None:
+            self._lock.start()
+        self.log.enter()
+
+    async def _release_leadership(self) -> None:
+        """Release leadership and the lock."""
+        await self.log.leave()
+        if self._lock is not None:
+            await self._lock.stop()
+
+    async def enter(self) -> None:
+        """Enter the cluster after an unseal, and wait for a leader, which exists if the database is reachable."""
+        if self._founding is not None:
+            self._founding.cancel()
+        self._certificate.forget()
+        try:
+            self._certificate.renew()
+        except OSError as error:
+            raise Unavailable(f"the cluster address cannot be bound: {error.strerror}") from error
+        self._compete_for_leadership()
+        await self._wait_until(lambda: self.log.leader is not None)
+
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + LEADER_SECONDS_MAX
+        while not condition() and loop.time() < deadline:
+            await self.log.next_change(deadline - loop.time())
+
+    async def leave(self) -> None:
+        """Stop participating in the cluster. The node continues to follow the database."""
+        self.snapshots.stop()
+        await self.restorer.stop()
+        await self._release_leadership()
+        await self.store.leave()
+
+    def close(self) -> None:
+        """Stop the threads after the node has left for the last time."""
+        self.snapshots.close()
+        self.auto_snapshots.close()
+        self.restorer.close()
+
+    async def begin(self) -> None:
+        """Create certificates if there are none, and record this node in the roster."""
+        await self.authority.maintain(self._told())
+        self._certificate.renew()
+        self.roster.begin()
+        await self.roster.note(self.node_id, self.authority.told(self._own))
+
+    async def hand_over(self) -> bool:
+        """Transfer leadership before this node stops. Return whether another node took over."""
+        return await self.log.hand_over()
+
+    async def step_down(self) -> None:
+        """Transfer leadership to another node. Raises Unavailable if there is none."""
+        if not await self.log.hand_over():
+            raise Unavailable("no other node could take over")
+        note_act()
+
+    def list_peers(self) -> Mapping[str, Peer]:
+        """Return every other node by its id, whether or not it is reachable."""
+        forward = self.store.peering.forward
+        return {
+            node_id: Peer(node.api_address, partial(forward, node_id, node.cluster_address.removeprefix("https://")))
+            for node_id, node in self.roster.all().items()
+            if node_id != self.node_id
+        }
+
+    def list_standbys(self) -> Standbys:
+        """List the other nodes. There is no quorum, so one of them is enough to take over."""
+        addresses = {
+            node_id: record.cluster_address.removeprefix("https://")
+            for node_id, record in self.roster.all().items()
+            if node_id != self.node_id
+        }
+        return Standbys(addresses, required=1)
+
+    async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
+        """Send the next root key to the other nodes, and return the records to commit with it."""
+        await self.succession.hand_over(root_key)
+        return self.authority.renewed()
+
+    # --- background loops
+
+    def loops(self) -> Mapping[str, Loop]:
+        """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
+        return {"cluster": self._send_echoes, "succession": self.succession.run, "readiness": self._readiness.run}
+
+    def duties(self) -> Mapping[str, Loop]:
+        """Return the loops that prune the roster, take automated snapshots, and raise the format after an upgrade."""
+        return {"roster": self._prune_roster, "snapshots": self.auto_snapshots.run, "format": self._raise_format}
+
+    async def _raise_format(self) -> None:
+        """Retry until all nodes are upgraded. A stopped node may return as an older version, so it blocks this."""
+        while self.log.members.format < NEWEST:
+            try:
+                await self.log.raise_format(self.roster.all())
+            except ClusterError as error:
+                _log.debug("format not raised", reason=str(error))
+            await asyncio.sleep(FORMAT_INTERVAL_SECONDS)
+
+    async def _send_echoes(self) -> None:
+        """Send periodic echoes to the active node, and keep this node's certificate current."""
+        while True:
+            try:
+                self._certificate.renew()
+                self.log.addresses = self._list_addresses()
+                told = self.authority.told(self._own)
+                if self.log.is_active:
+                    await self.roster.note(self.node_id, told)
+                    await self.authority.maintain(self._told())
+                else:
+                    await self.gateway.send(ECHO, msgpack.encode(told))
+            except (RequestError, StorageError, OSError) as error:
+                _log.debug("no echo", error=type(error).__name__)
+            await asyncio.sleep(ECHO_SECONDS)
+
+    async def _prune_roster(self) -> None:
+        began = time.monotonic()
+        while True:
+            await asyncio.sleep(FORGOTTEN_SECONDS / 10)
+            for node_id in self.roster.all():
+                silence = self.roster.silence_seconds(node_id)
+                if (time.monotonic() - began if silence is None else silence) > FORGOTTEN_SECONDS:
+                    await self.roster.forget(node_id)
+                    _log.info("node forgotten, it was silent for long", node_id=node_id)
+
+    def _told(self) -> list[NodeRecord]:
+        return list(self.roster.all().values())
+
+    def _list_addresses(self) -> dict[str, str]:
+        """Return each node's cluster address. The active node omits nodes without a recent echo."""
+        told = self.roster.all()
+        if self.log.is_active:
+            told = {
+                node: record for node, record in told.items() if node == self.node_id or self._has_recent_echo(node)
+            }
+        return {node: record.cluster_address.removeprefix("https://") for node, record in told.items()}
+
+    def _has_recent_echo(self, node_id: str) -> bool:
+        silence = self.roster.silence_seconds(node_id)
+        return silence is not None and silence < 10 * ECHO_SECONDS
+
+    def _after_apply(self, _index: int) -> None:
+        """React to applied entries, which may contain new keys or the initialization."""
+        barrier = self.store.barrier
+        self.succession.refresh()
+        if not self._certificate.is_made and not barrier.is_sealed:
+            with suppress(OSError):  # the echo loop retries, and logs the error
+                self._certificate.renew()  # the first CA may have arrived
+        is_initialized = barrier.keyring.is_initialized
+        is_founded = is_initialized and not self._was_initialized and not self.log.is_active
+        if is_founded and self._core.keeper.has_recovery_keys and barrier.is_sealed:
+            self._core.locked_out()  # auto-unseal after another node has initialized the cluster
+        self._was_initialized = is_initialized
+
+    def _on_state_replaced(self) -> None:
+        """Handle a replacement of the full state, by a restored snapshot or by newer state from the database."""
+        self._certificate.forget()
+        self.succession.replaced()
+        self._core.replaced()
+
+    def _lock_out(self, reason: str) -> None:
+        self.store.barrier.seal()
+        _log.warning("node is locked out, the store has other keys", reason=reason)
+        self._core.locked_out()
+
+    # --- other nodes
+
+    async def heard(self, node_id: str, payload: bytes) -> None:
+        """Record another node's echo on the active node, except during a restore, which would discard it."""
+        if self.is_frozen:
+            return
+        told, known = decode_echo(payload), self.roster.find(node_id).cluster_address
+        is_moved = known not in {"", told.cluster_address}
+        if is_moved and not await has_left(self.store.peering, node_id, known.removeprefix("https://"), told):
+            _log.warning("node is still where it was, somebody else tells another address", node_id=node_id)
+            return
+        await self.roster.note(node_id, told)
+
+    async def answer(self, request: Forwarded) -> Answer:
+        """Handle a peer request that any node serves, whether active or not. Raises ForwardRefused."""
+        if request.header.get(KIND) == ADDRESS[KIND]:
+            return Answer({}, self._own.cluster_address.encode())
+        return await self.succession.answer(request)
+
+    # --- status
+
+    @property
+    def are_reads_failing(self) -> bool:
+        """Return whether this node is unable to confirm that its state is current."""
+        return self._readiness.is_failing
+
+    def active_address(self) -> str:
+        """Return the active node's API address, or "" if it is unknown or this node is cut off."""
+        return self.roster.find(self.log.leader).api_address if self.log.leader and not self.are_reads_failing else ""
+
+    def leader(self, active_since: str) -> dict[str, Any]:
+        """Return the body of `sys/leader`."""
+        record = self.roster.find(self.log.leader) if self.log.leader else NodeRecord()
+        return shown_leader(record, active_since, is_self=self.log.is_active)
+
+    def nodes(self) -> list[dict[str, Any]]:
+        """Return all nodes for `sys/ha-status`. Only the active node knows the time of each node's last echo."""
+        told = []
+        for node_id, record in sorted(self.roster.all().items()):
+            silence = None if node_id == self.node_id else self.roster.silence_seconds(node_id)
+            heard_at = None if silence is None else self._core.now() - silence
+            told.append(shown(record, heard_at, is_active=node_id == self.log.leader))
+        return told
+
+    def when_changed(self, listener: Callable[[], None]) -> None:
+        """Call `listener` whenever the full state may have been replaced."""
+        self.store.on_replaced.append(listener)
+
+    def watch(self, metrics: Metrics) -> None:
+        """Register the cluster's metrics, under the same names as with Raft."""
+        metrics.watched += [
+            ("raft.commitTime", WatchedSummary(self.log.append_seconds, 1000.0)),
+            ("raft.apply.writes", WatchedSummary(self.store.group.batches)),
+            ("raft.read.refused", WatchedCounter(lambda: self.log.reads_refused)),
+        ]
+        metrics.readings.append(
+            lambda: [
+                Reading("raft.apply.waiting", self.store.group.waiting),
+                Reading("postgresql.log.bytes", self.log.log_bytes),
+                *(() if self.store.barrier.is_sealed else of_snapshots(self.auto_snapshots)),
+            ]
+        )

@@ -1,0 +1,107 @@
+"""The `ClusterSide` for Raft storage."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING
+
+from strongroom_cluster.raft.store import RaftStore
+from strongroom_node.core import status
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
+from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.core.cluster.interface import Loop
+from strongroom_node.core.cluster.join import Joining
+from strongroom_node.ha.cluster import Cluster, ClusterFacts
+from strongroom_node.ha.drill_record import Standbys
+from strongroom_node.ha.readiness import Readiness
+from strongroom_node.telemetry.consensus import watch_consensus
+from strongroom_node.telemetry.metrics import Metrics
+
+if TYPE_CHECKING:
+    from strongroom_node.core.core import Core
+
+
+class RaftSide(Cluster):
+    """A Raft cluster as used by the node's lifecycle; implements `ClusterSide`."""
+
+    def __init__(self, store: RaftStore, core: "Core") -> None:
+        config, parts = core.config, core.parts
+        facts = ClusterFacts(
+            store.settings.node_id, config.api_addr, config.cluster_addr, PRODUCT_VERSION, config.snapshot_dirs
+        )
+        super().__init__(
+            store,
+            facts,
+            seal_facts=core.keeper.custody,
+            run=core.pipeline.handle,
+            where=parts.router.where,
+            answers_again=parts.router.answers_again,
+            cluster_id=parts.settings.cluster_id,
+            events=core,
+            origin=partial(status.origin, parts, core.keeper),
+            observer=lambda: parts.metrics,
+            now=core.now,
+            autopilot_seconds=config.autopilot_seconds,
+        )
+        self._core = core
+        self._readiness = Readiness(store.log)
+        self.peers = self.archives = self.drill_cluster = self
+        self.joining = Joining(store, core.keeper, lambda: self.is_removed)
+        self.node_id = facts.node_id
+
+    @property
+    def is_alone(self) -> bool:
+        """Return whether this node is the only member.
+
+        Another node must first be added as a learner and later be promoted to voter. Each membership change is applied
+        here before the next can start.
+        """
+        return set(self.log.members.addresses) == {self.node_id}
+
+    @property
+    def are_reads_failing(self) -> bool:
+        """Return whether this node is unable to confirm that its state is current."""
+        return self._readiness.is_failing
+
+    def active_address(self) -> str:
+        """Return the active node's API address, or "" if it is unknown or this node is cut off."""
+        return "" if self.are_reads_failing else super().active_address()
+
+    def list_standbys(self) -> Standbys:
+        """List the other voters. They must form a quorum without this node."""
+        members, servers = self.log.members, self.autopilot.state()["servers"]
+        addresses = {node_id: members.addresses[node_id] for node_id in members.voters if node_id != self.node_id}
+        unhealthy = frozenset(node_id for node_id in addresses if not servers.get(node_id, {}).get("healthy"))
+        return Standbys(addresses, len(members.voters) // 2 + 1, unhealthy)
+
+    def loops(self) -> Mapping[str, Loop]:
+        """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
+        return {"cluster": self.look_after, "readiness": self._readiness.run}
+
+    def duties(self) -> Mapping[str, Loop]:
+        """Return the loops that run autopilot and take automated snapshots."""
+        return {"autopilot": self.autopilot.run, "snapshots": self.auto_snapshots.run}
+
+    def list_peers(self) -> Mapping[str, Peer]:
+        """Return every other node by its id, whether or not it is reachable."""
+        return {
+            node_id: Peer(self.roster.find(node_id).api_address, partial(self.store.peering.forward, node_id, address))
+            for node_id, address in self.log.members.addresses.items()
+            if node_id != self.node_id
+        }
+
+    async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
+        """Send the next root key to the other members, and return the records to commit with it.
+
+        Raises Unavailable if too few members are reachable; the root key is then not replaced.
+        """
+        await self.succession.hand_over(root_key)
+        return self.authority.renewed()
+
+    def when_changed(self, listener: Callable[[], None]) -> None:
+        """Call `listener` whenever the membership may have changed or the full state may have been replaced."""
+        self.log.after_apply(lambda _index: listener())
+        self.store.on_replaced.append(listener)
+
+    def watch(self, metrics: Metrics) -> None:
+        """Register the metrics of consensus, the journal, peer connections and forwarding."""
+        watch_consensus(self, lambda: self._core.is_active, metrics)

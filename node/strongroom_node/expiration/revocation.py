@@ -1,0 +1,264 @@
+"""Revokes leased secrets through their engines, and deletes the leases."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Final, Protocol, TypeVar
+
+from msgspec.structs import replace
+
+from strongroom_node.expiration.index import LeaseIndex
+from strongroom_node.expiration.lease import Lease
+from strongroom_node.expiration.pacing import Commits
+from strongroom_node.expiration.queue import retry_at
+from strongroom_node.sdk.errors import SystemUnreachable
+from strongroom_storage.errors import FrameInvalid, InputRefused, StorageError
+from strongroom_storage.transaction import Transaction
+
+ERROR_CHARACTERS_MAX: Final = 512
+
+SLICE: Final = 16
+"""Leases read or changed without yielding, which blocks requests for at most half a millisecond."""
+
+REMOVAL_SECONDS_MAX: Final = 60.0
+"""The timeout for one engine call. Exceeding it counts as an outage."""
+
+FINISH_SECONDS: Final = REMOVAL_SECONDS_MAX + 5.0
+"""The delay after which a requested but unfinished revocation is repeated.
+
+The secret may be gone by then, and its lease would otherwise remain until it expires.
+"""
+
+HELD_SECONDS: Final = 3600.0
+"""A held lease becomes due again after this time, whatever the state of its system.
+
+A node of the first release does not know about held leases, and may be active during an upgrade.
+"""
+
+OUTAGES: Final = (SystemUnreachable, ConnectionError, TimeoutError)
+"""The errors that mean an engine's system is unreachable or unresponsive. They do not count as failed attempts."""
+
+T = TypeVar("T")
+Results = Mapping[str, Exception | None]
+"""The revocation error of each lease ID, or None if the lease was revoked."""
+
+
+def stops_node(error: Exception) -> bool:
+    """Return whether an error means that this node cannot continue, as opposed to one record being faulty."""
+    return isinstance(error, StorageError) and not isinstance(error, FrameInvalid | InputRefused)
+
+
+class Secrets(Protocol):
+    """Revocation of leased secrets by the engines that created them."""
+
+    async def revoke(self, lease: Lease) -> None:
+        """Revoke one secret. If this raises, the lease stays."""
+
+    async def revoke_together(self, leases: Sequence[Lease]) -> bool:
+        """Revoke secrets of one mount and kind as a batch. Return False if the engine has no batch revocation."""
+
+    def drop(self, tx: Transaction, leases: Sequence[Lease]) -> None:
+        """Delete the engine's stored records for leases that are being deleted, all of one mount and kind."""
+
+
+class Removal:
+    """Revokes leases in steps that are safe to interrupt and repeat. `now` returns Unix seconds; `pause` sleeps."""
+
+    def __init__(
+        self,
+        index: LeaseIndex,
+        now: Callable[[], float],
+        secrets: Secrets,
+        pause: Callable[[float], Awaitable[None]] = asyncio.sleep,
+    ) -> None:
+        self._index = index
+        self._now = now
+        self._secrets = secrets
+        self._pause = pause
+        self._running: dict[str, asyncio.Future[None]] = {}
+
+    def running(self, lease_id: str) -> asyncio.Future[None] | None:
+        """Return a future that completes with the running revocation of this lease, or None if none is running."""
+        return self._running.get(lease_id)
+
+    async def wait_out(self, intents: Sequence[Lease]) -> list[Lease]:
+        """Claim intents, wait until nothing can still be creating their secrets, and return those that were claimed.
+
+        Raises StorageError if this node cannot continue.
+        """
+        claimed = await self._claim_leases(intents, {}, exactly=True)
+        await self._wait_for_creation(claimed)
+        return claimed
+
+    async def remove(self, leases: Iterable[Lease], *, exactly: bool = False, has_waited: bool = False) -> Results:
+        """Revoke the secrets of leases of one mount and kind, and delete the leases that were revoked.
+
+        Skips leases that are already being revoked and, with `exactly`, leases that have changed since they were read.
+        `has_waited` means that the intents came from `wait_out`. Raises StorageError if this node cannot continue.
+        """
+        seen = [lease for lease in leases if lease.id not in self._running]
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._running.update((lease.id, done) for lease in seen)
+        try:
+            before: dict[str, Lease] = {}
+            current = await self._claim_leases(seen, before, exactly=exactly)
+            if not has_waited:
+                await self._wait_for_creation(current)
+            errors = await self._revoke_secrets(current)
+            await self.forget(lease.id for lease, error in zip(current, errors, strict=True) if error is None)
+            # After an outage the secret may be gone, so the revocation stays due, as it does after a crash.
+            refused = [
+                lease
+                for lease, error in zip(current, errors, strict=True)
+                if error is not None and not isinstance(error, OUTAGES) and lease.id in before
+            ]
+            await self._restore_due_times(refused, before)
+        finally:
+            for lease in seen:
+                del self._running[lease.id]
+            self._index.forget(seen)
+            done.set_result(None)
+        for error in errors:
+            if error is not None and stops_node(error):
+                raise error
+        return {lease.id: error for lease, error in zip(current, errors, strict=True)}
+
+    async def _claim_leases(self, seen: Sequence[Lease], before: dict[str, Lease], *, exactly: bool) -> list[Lease]:
+        """Claim the leases and return their current versions. Afterwards, no intent among them can be settled.
+
+        Leases that were not due are scheduled soon, in case this node stops; `before` receives their old versions.
+        """
+        finish_at = self._now() + FINISH_SECONDS
+        current: list[Lease] = []
+
+        def claim(tx: Transaction, known: Lease) -> None:
+            lease = self._index.stored(tx, known.id)
+            if lease is None or (exactly and lease is not known and lease != known):
+                return
+            if lease.making is not None:
+                claimed = replace(lease, making=replace(lease.making, is_claimed=True))
+                self._index.put(tx, claimed, lease)
+                lease = claimed
+            elif not exactly and lease.due > finish_at:
+                before[lease.id] = lease
+                lease = replace(lease, due=finish_at)
+                self._index.put(tx, lease, before[lease.id])
+            current.append(lease)
+
+        await self.change(seen, claim)
+        return current
+
+    async def _wait_for_creation(self, leases: Sequence[Lease]) -> None:
+        """Wait even for intents that were claimed earlier: the node that claimed them may have stopped since."""
+        wait_seconds = max((lease.making.wait_seconds for lease in leases if lease.making is not None), default=0.0)
+        if wait_seconds:
+            await self._pause(wait_seconds)
+
+    async def _restore_due_times(self, refused: Sequence[Lease], before: Mapping[str, Lease]) -> None:
+        """Restore the previous due times of leases whose secrets could not be revoked."""
+
+        def leave(tx: Transaction, lease: Lease) -> None:
+            if self._index.stored(tx, lease.id) == lease:
+                self._index.put(tx, before[lease.id], lease)
+
+        await self.change(refused, leave)
+
+    # --- engines
+
+    async def _revoke_secrets(self, leases: list[Lease]) -> list[Exception | None]:
+        """Revoke the secrets through their engine, and return each one's error, or None on success."""
+        if len(leases) > 1:
+            try:
+                async with asyncio.timeout(REMOVAL_SECONDS_MAX):
+                    if await self._secrets.revoke_together(leases):
+                        return [None] * len(leases)
+            except (SystemUnreachable, ConnectionError) as error:
+                return [error] * len(leases)
+            except Exception:  # noqa: BLE001, S110  -- individual retries show which lease is at fault
+                pass
+        return list(await asyncio.gather(*(self._attempt_revocation(lease) for lease in leases)))
+
+    async def _attempt_revocation(self, lease: Lease) -> Exception | None:
+        try:
+            async with asyncio.timeout(REMOVAL_SECONDS_MAX):
+                await self._secrets.revoke(lease)
+        except Exception as error:  # noqa: BLE001  -- an engine may fail in any way; the lease is retried
+            return error
+        return None
+
+    # --- storing the outcome
+
+    async def forget(self, lease_ids: Iterable[str], *, force: bool = False) -> None:
+        """Delete revoked leases. An intent that needs a second revocation is rescheduled instead.
+
+        With `force` no engine is called, not even to delete its stored records for the secrets.
+        """
+
+        def forget(tx: Transaction, lease_ids: Sequence[str]) -> None:
+            gone = []
+            for lease_id in lease_ids:
+                lease = self._index.stored(tx, lease_id)
+                if lease is None:
+                    continue
+                if lease.making is not None and lease.making.again_seconds:
+                    due = self._now() + lease.making.again_seconds
+                    making = replace(lease.making, again_seconds=0.0)
+                    self._index.put(tx, replace(lease, making=making, due=due, is_held=False), lease)
+                else:
+                    self._index.drop(tx, lease)
+                    gone.append(lease)
+            if gone and not force:
+                self._secrets.drop(tx, gone)
+
+        await self._change_in_slices(list(lease_ids), forget)
+
+    async def failed(self, errors: Mapping[str, str]) -> None:
+        """Record the errors of failed revocations, and schedule their retries."""
+
+        def note(tx: Transaction, lease_id: str) -> None:
+            lease = self._index.stored(tx, lease_id)
+            if lease is None:
+                return
+            attempts = lease.attempts + 1
+            due, is_irrevocable = retry_at(attempts, self._now())
+            changed = replace(
+                lease,
+                attempts=attempts,
+                error=errors[lease_id][:ERROR_CHARACTERS_MAX],
+                due=due,
+                is_irrevocable=is_irrevocable,
+                is_held=False,
+            )
+            self._index.put(tx, changed, lease)
+
+        await self.change(list(errors), note)
+
+    async def hold(self, leases: Iterable[Lease]) -> None:
+        """Mark leases as held until their system can take them. This costs one write per lease and hour."""
+        now, held = self._now(), list(leases)
+
+        def hold(tx: Transaction, known: Lease) -> None:
+            lease = self._index.stored(tx, known.id)
+            if lease is not None and not (lease.is_held and lease.due > now):
+                self._index.put(tx, replace(lease, is_held=True, due=now + HELD_SECONDS), lease)
+
+        await self.change(held, hold)
+        self._index.forget(held)
+
+    async def change(self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
+        """Apply `change` to each item, in paced transactions."""
+
+        def each(tx: Transaction, items: Sequence[T]) -> None:
+            for item in items:
+                change(tx, item)
+
+        await self._change_in_slices(items, each)
+
+    async def _change_in_slices(self, items: Sequence[T], change: Callable[[Transaction, Sequence[T]], None]) -> None:
+        """Apply `change` to slices of the items, yielding to requests between slices."""
+        commits = Commits(self._index.turns)
+        for start in range(0, len(items), SLICE):
+            await commits.turn()
+            with self._index.view.transaction() as tx:
+                change(tx, items[start : start + SLICE])
+            commits.add(tx)
+        await commits.finish()

@@ -1,0 +1,88 @@
+"""A request body that stays undecoded until the request's token has been checked."""
+
+import asyncio
+from typing import Any, Final
+
+from strongroom_node.http.errors import WireError
+from strongroom_node.http.fields import (
+    decoded,
+    is_foreign,
+    is_form,
+    looking,
+    read_short_object,
+    read_small_body,
+)
+from strongroom_node.http.json_limits import STRANGER_BYTES_MAX
+from strongroom_node.http.settings import JSONLimits
+from strongroom_node.http.wire.body import TOO_LARGE
+from strongroom_node.sdk.errors import BadRequest, RequestError, RequestTooLarge
+from strongroom_node.sdk.request import is_object
+
+LOOKED_AT: Final = JSONLimits(depth=1000, strings=0, entries=0)
+"""For a body whose limits another node has checked already."""
+
+
+class UnreadBody:
+    """Decodes a body once its token has been checked."""
+
+    __slots__ = ("_body", "_content_type", "_limits")
+
+    def __init__(self, body: bytes, content_type: str, limits: JSONLimits) -> None:
+        self._body = body
+        self._content_type = content_type
+        self._limits = limits
+
+    def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
+        """Return whether the body has one of `media_types`.
+
+        Raises RequestTooLarge for a large, unauthenticated body.
+        """
+        if self._content_type.partition(";")[0].strip().lower() not in media_types:
+            return False
+        if not is_known and len(self._body) > STRANGER_BYTES_MAX:
+            raise RequestTooLarge(TOO_LARGE)
+        return True
+
+    async def read(self, *, is_known: bool) -> dict[str, Any]:
+        """Decode the body, which must be small without a valid token. Raises BadRequest or RequestTooLarge."""
+        found = read_short_object(self._body, self._limits) if is_known else None
+        if found is not None:
+            return found
+        try:
+            if not is_known:
+                return read_small_body(self._body, self._content_type)
+            await self._look()
+            return decoded(self._body, self._content_type)
+        except WireError as error:
+            raise _to_request_error(error) from None
+
+    async def pass_on(self) -> dict[str, Any]:
+        """Prepare the body for forwarding and return the fields to send with it.
+
+        A form is decoded here. A JSON object is only checked against the limits; like a body of another media type, it
+        is left for the other node to read. Raises BadRequest or RequestTooLarge.
+        """
+        try:
+            if is_object(self._body):
+                await self._look()
+                return {}
+            if is_foreign(self._content_type):
+                return {}
+            if is_form(self._body, self._content_type):
+                return decoded(self._body, self._content_type)
+            return read_small_body(self._body, self._content_type)
+        except WireError as error:
+            raise _to_request_error(error) from None
+
+    async def _look(self) -> None:
+        for _ in looking(self._body, self._content_type, self._limits):
+            await asyncio.sleep(0)
+
+
+def _to_request_error(error: WireError) -> RequestError:
+    return (RequestTooLarge if error.status == 413 else BadRequest)(*error.messages)
+
+
+def leave(body: bytes, content_type: str = "") -> UnreadBody:
+    """Wrap the body of a request that another node or process has forwarded."""
+    return UnreadBody(body, content_type, LOOKED_AT)

@@ -1,0 +1,35 @@
+"""Error responses. An unexpected error is logged and becomes a 500 without details."""
+
+import structlog
+
+from strongroom_node.http.errors import INTERNAL_ERROR, headers_of, refusal
+from strongroom_node.http.response import of_errors, of_json
+from strongroom_node.sdk.errors import RedirectToActive
+from strongroom_node.sdk.response import EncodedResponse
+
+_log = structlog.get_logger("http")
+
+
+def answer_to(error: Exception, request_id: str = "", target: str = "") -> EncodedResponse:
+    """Build the response to a failed request. `target` is the path and query to use in a redirect."""
+    if isinstance(error, RedirectToActive):
+        return EncodedResponse(307, headers={"Location": error.address.rstrip("/") + target})
+    found = refusal(error)
+    if found is None:
+        _log.error("request failed", error=type(error).__name__, at=_locate_error(error), request_id=request_id)
+        return of_errors(500, (INTERNAL_ERROR,))
+    status, messages = found
+    data = getattr(error, "data", None)
+    if data is not None:
+        return of_json({"errors": list(messages), "data": data}, status)
+    return of_errors(status, messages, headers_of(error))
+
+
+def _locate_error(error: Exception) -> str:
+    """Return the file and line at which an error was raised, without any values."""
+    trace = error.__traceback__
+    while trace is not None and trace.tb_next is not None:
+        trace = trace.tb_next
+    if trace is None:
+        return ""
+    return f"{trace.tb_frame.f_code.co_filename.rpartition('/')[2]}:{trace.tb_lineno}"

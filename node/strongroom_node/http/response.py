@@ -1,0 +1,97 @@
+"""HTTP responses and their serialization."""
+
+from collections.abc import Callable, Mapping
+from email.utils import formatdate
+from functools import lru_cache
+from http import HTTPStatus
+from typing import Final
+
+import msgspec
+
+from strongroom_node.http.errors import error_body
+from strongroom_node.http.static_headers import ALWAYS, Fixed, header_line
+from strongroom_node.sdk.envelope import envelope
+from strongroom_node.sdk.errors import Internal
+from strongroom_node.sdk.response import EncodedResponse, Response
+
+_BODILESS: Final = frozenset({204, 304})
+_ENCODER: Final = msgspec.json.Encoder()
+
+
+def of_response(request_id: str, response: Response | None) -> EncodedResponse:
+    """Convert the core's response to an HTTP response. Raises Internal for a streaming response."""
+    if response is None:
+        return EncodedResponse(204)
+    if response.stream is not None:
+        raise Internal("an answer of this size is only given by the node that was asked")
+    headers = response.headers or None
+    raw = response.raw
+    if raw is not None:
+        return raw if headers is None else raw.adding(headers)
+    status = response.status or (404 if response.missing else 200)
+    if status == 202 and response.data is None and not response.warnings:
+        return EncodedResponse(202, headers=headers)
+    return EncodedResponse(status, _ENCODER.encode(envelope(request_id, response)), headers=headers)
+
+
+def of_json(value: object, status: int = 200) -> EncodedResponse:
+    """Build a response from a JSON value, without Vault's envelope."""
+    return EncodedResponse(status, _ENCODER.encode(value))
+
+
+def of_errors(status: int, messages: tuple[str, ...], headers: Mapping[str, str] | None = None) -> EncodedResponse:
+    """Build an error response."""
+    return EncodedResponse(status, error_body(messages), headers=headers or None)
+
+
+@lru_cache(maxsize=512)
+def _format_head_prefix(status: int, content_type: str, lines: str, closes: bool) -> bytes:
+    try:
+        phrase = HTTPStatus(status).phrase
+    except ValueError:
+        phrase = "Status"
+    connection = "Connection: close\r\n" if closes else ""
+    kind = f"Content-Type: {content_type}\r\n" if content_type.isprintable() and content_type else ""
+    return f"HTTP/1.1 {status} {phrase}\r\n{lines}{kind}{connection}".encode()
+
+
+class DateLine:
+    """The `Date` header line (RFC 9110, section 6.6.1), cached for the current second."""
+
+    __slots__ = ("_line", "_now", "_second")
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        """Read the time from `now`, which returns Unix seconds."""
+        self._now = now
+        self._second = -1
+        self._line = b""
+
+    def __call__(self) -> bytes:
+        """Return the header line for the current second."""
+        second = int(self._now())
+        if second != self._second:
+            self._second, self._line = second, f"Date: {formatdate(second, usegmt=True)}\r\n".encode()
+        return self._line
+
+
+def wire_start(answer: EncodedResponse, fixed: Fixed, date: bytes, *, closes: bool) -> bytes:
+    """Serialize the status line and headers, up to but excluding the header that frames the body."""
+    start = _format_head_prefix(answer.status, answer.content_type, fixed.lines, closes) + date
+    headers = answer.headers
+    if headers:
+        chosen = fixed.chosen
+        start += "".join([header_line(n, value) for n, value in headers.items() if n.lower() not in chosen]).encode()
+    return start
+
+
+def wire(
+    answer: EncodedResponse, fixed: Fixed = ALWAYS, date: bytes = b"", *, closes: bool = False, is_head: bool = False
+) -> bytes:
+    """Serialize a response. `date` is a complete header line. Invalid headers are omitted."""
+    start = wire_start(answer, fixed, date, closes=closes)
+    body = answer.body
+    if answer.status in _BODILESS:
+        return start + b"\r\n"
+    if is_head:
+        return b"%bContent-Length: %d\r\n\r\n" % (start, len(body))
+    return b"%bContent-Length: %d\r\n\r\n%b" % (start, len(body), body)

@@ -1,0 +1,1 @@
+"""The HTTP server: listeners, sockets, TLS and client connections."""

@@ -1,0 +1,193 @@
+"""Accept connections, read their PROXY header, and dispatch some of them to the node's other processes.
+
+The header is peeked at and then read exactly to its end, so a TLS handshake that arrived in the same packet stays in
+the socket for the next reader.
+"""
+
+import asyncio
+import socket
+import ssl
+from collections.abc import Callable, Coroutine, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+import structlog
+
+from strongroom_node.http.server.connection import Connection
+from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, read_header
+
+if TYPE_CHECKING:
+    from strongroom_node.http.server.listener import Listener
+
+_PEEK_BYTES: Final = 4200
+_ACCEPTED_PER_TURN: Final = 64
+_PAUSE_SECONDS: Final = 0.1
+ARRIVING_SHARE: Final = 8
+"""At most one in this many of a listener's connections may be pending (awaiting a PROXY header or TLS handshake).
+
+A silent client stays pending for ten seconds. Without a limit, such clients could use up the node's file descriptors,
+and the node stops if its journal cannot open a file.
+"""
+
+_ARRIVING_MIN: Final = 2 * _ACCEPTED_PER_TURN
+"""Two accept batches, so that a pending connection has had a chance to run before it is evicted."""
+_log = structlog.get_logger("http")
+
+Peer = tuple[str, int]
+"""A client's address and port; empty and 0 for a Unix socket."""
+
+Deal = Callable[[socket.socket, Peer], bool]
+"""Offers a connection to another process, which owns it if the call returns True."""
+
+
+class Acceptor:
+    """A listener's accept loop, and the pending connections that are not yet a `Connection`."""
+
+    def __init__(self, listener: "Listener", bound: Sequence[socket.socket], deal: Deal | None = None) -> None:
+        """Accept on the listening, non-blocking sockets in `bound`. Without any, connections come from `welcome`."""
+        self._listener = listener
+        self._sockets = bound
+        self._deal = deal
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        """Pending connections, in order of arrival."""
+        for one in bound:
+            self._watch_socket(one)
+
+    @property
+    def port(self) -> int:
+        """Return the bound port."""
+        port: int = self._sockets[0].getsockname()[1]
+        return port
+
+    @property
+    def is_busy(self) -> bool:
+        """Return whether any connection is pending."""
+        return bool(self._tasks)
+
+    def close(self) -> None:
+        """Accept the backlog, whose clients may already have sent requests, then close the sockets. Idempotent."""
+        for bound in self._sockets:
+            if bound.fileno() >= 0:
+                self._listener.loop.remove_reader(bound.fileno())
+                self._accept_batch(bound)
+                bound.close()
+
+    def give_up(self) -> None:
+        """Cancel the connections that still await a PROXY header or a TLS handshake."""
+        for task in self._tasks:
+            task.cancel()
+
+    def _watch_socket(self, bound: socket.socket) -> None:
+        if bound.fileno() >= 0:
+            self._listener.loop.add_reader(bound.fileno(), self._accept_batch, bound)
+
+    def _accept_batch(self, bound: socket.socket) -> None:
+        """Accept queued connections, in a limited batch so that other work is not starved."""
+        for _ in range(_ACCEPTED_PER_TURN):
+            try:
+                client, address = bound.accept()
+            except (BlockingIOError, ConnectionAbortedError):
+                return
+            except OSError as error:  # out of file descriptors: wait until some are released
+                _log.warning("accept failed", error=error.strerror)
+                self._listener.loop.remove_reader(bound.fileno())
+                self._listener.loop.call_later(_PAUSE_SECONDS, self._watch_socket, bound)
+                return
+            client.setblocking(False)
+            self._dispatch_client(client, (str(address[0]), int(address[1])) if isinstance(address, tuple) else ("", 0))
+
+    def _dispatch_client(self, client: socket.socket, peer: Peer) -> None:
+        if self._listener.settings.proxy_protocol is None:
+            if not self._offer_to_worker(client, peer):
+                self.welcome(client, peer)
+        elif (trusted := self._listener.trusts_proxy(peer[0])) is None:
+            client.close()
+        else:
+            self._begin(client, peer, self._serve_proxied(client, peer, trusted=trusted))
+
+    def welcome(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
+        """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
+        self._begin(client, peer, self._serve(client, peer, is_inside=is_inside))
+
+    def _offer_to_worker(self, client: socket.socket, peer: Peer) -> bool:
+        return self._deal is not None and self._deal(client, peer)
+
+    def _begin(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
+        most = max(self._listener.settings.connections_max // ARRIVING_SHARE, _ARRIVING_MIN)
+        if len(self._tasks) >= most and self._listener.waits_for_clients:
+            silent = next(iter(self._tasks))  # the oldest pending connection
+            del self._tasks[silent]
+            silent.cancel()
+        task = self._listener.loop.create_task(self._run_or_close(client, peer, work))
+        self._tasks[task] = None
+        task.add_done_callback(self._on_pending_done)
+
+    def _on_pending_done(self, task: asyncio.Task[None]) -> None:
+        self._tasks.pop(task, None)
+        self._listener.note_end()
+
+    async def _run_or_close(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
+        try:
+            await work
+        except (OSError, TimeoutError, ProxyHeaderInvalid) as error:
+            # Port checks abort the handshake, so log those errors only at debug level.
+            say = _log.debug if isinstance(error, ssl.SSLError | ConnectionError) else _log.info
+            say("connection refused", reason=type(error).__name__, remote_address=peer[0])
+            client.close()
+        except asyncio.CancelledError:
+            client.close()
+            raise
+
+    async def _serve_proxied(self, client: socket.socket, peer: Peer, *, trusted: bool) -> None:
+        async with asyncio.timeout(self._listener.settings.timeouts.proxy_header or None):
+            source = await self._read(client)
+        if source is not None and trusted:
+            peer = source
+        if not self._offer_to_worker(client, peer):
+            await self._serve(client, peer)
+
+    async def _serve(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
+        listener = self._listener
+        connection = Connection(listener)
+        connection.peer = peer
+        handshake_seconds, shutdown_seconds = (None, None) if is_inside else listener.tls_seconds
+        await listener.loop.connect_accepted_socket(
+            lambda: connection,
+            client,
+            ssl=None if is_inside else listener.context,
+            ssl_handshake_timeout=handshake_seconds,
+            ssl_shutdown_timeout=shutdown_seconds,
+        )
+
+    async def _read(self, client: socket.socket) -> tuple[str, int] | None:
+        """Return the source address in the PROXY header, or None without a header or for a proxy's own connection.
+
+        SO_RCVLOWAT makes the kernel wake us only for new bytes. A fragmented header costs one peek per fragment, and a
+        client that stops halfway costs nothing.
+        """
+        loop = self._listener.loop
+        seen = 0
+        while True:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, seen + 1)
+            await _wait_until_readable(loop, client)
+            data = client.recv(_PEEK_BYTES, socket.MSG_PEEK)
+            if len(data) <= seen:
+                raise ProxyHeaderInvalid("the connection ended")
+            seen = len(data)
+            try:
+                found = read_header(data)
+            except NoProxyHeader:
+                found = None, 0
+            if found is not None:
+                client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
+                source, length = found
+                client.recv(length)
+                return source
+
+
+async def _wait_until_readable(loop: asyncio.AbstractEventLoop, client: socket.socket) -> None:
+    ready = asyncio.Event()
+    loop.add_reader(client, ready.set)
+    try:
+        await ready.wait()
+    finally:
+        loop.remove_reader(client)

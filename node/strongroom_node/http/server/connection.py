@@ -1,0 +1,407 @@
+"""A client connection: handles its requests in order and enforces its limits."""
+
+import asyncio
+from collections.abc import Coroutine
+from typing import TYPE_CHECKING, Any, Final
+
+from strongroom_node.http.errors import INTERNAL_ERROR, TIMED_OUT, WireError, headers_of
+from strongroom_node.http.response import of_errors, wire
+from strongroom_node.http.server.client_certificates import shown_certificates
+from strongroom_node.http.server.transfer_rate import Pace
+from strongroom_node.http.streaming import send
+from strongroom_node.http.upload import Incoming
+from strongroom_node.http.wire import states
+from strongroom_node.http.wire.head import Head
+from strongroom_node.http.wire.messages import Messages
+from strongroom_node.sdk.response import EncodedResponse
+
+if TYPE_CHECKING:
+    from strongroom_node.http.server.listener import Listener
+
+_CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
+_CUT_SHORT: Final = "the request ended before its body did"
+_TOO_LATE: Final = "the request did not arrive in time"
+_AHEAD_BYTES_MAX: Final = 256 << 10
+"""Bytes that a client may pipeline ahead of its responses before reading pauses."""
+
+_AHEAD_BYTES_LOW: Final = _AHEAD_BYTES_MAX >> 2
+"""Low watermark for resuming. Far below the limit, or each small response would cause another large read and copy."""
+
+_ANSWERS_PER_TURN: Final = 16
+"""Number of synchronous responses before yielding to other connections."""
+
+_REFUSED_SECONDS: Final = 2.0
+"""Linger time after a rejection. Closing immediately sends a TCP reset, and the client may never see the response."""
+
+
+class Connection(asyncio.Protocol):
+    """Handles requests one at a time, in order. `states` defines the transitions.
+
+    Anything that may await runs in its own task, because `asyncio.timeout` and task groups require one.
+    """
+
+    __slots__ = (
+        "_held",
+        "_is_paused",
+        "_listener",
+        "_messages",
+        "_task",
+        "_turn",
+        "_unsent",
+        "_upload",
+        "certificates",
+        "deadline",
+        "has_ended",
+        "has_spoken",
+        "peer",
+        "since",
+        "stalled",
+        "state",
+        "transport",
+    )
+
+    def __init__(self, listener: "Listener") -> None:
+        self._listener = listener
+        self.state = states.HEAD
+        self._messages = Messages()
+        self._held = 0  # body bytes charged to the listener's budget
+        self._upload: Incoming | None = None
+        self._task: asyncio.Task[None] | None = None  # produces the response; outlives the client
+        self._turn: asyncio.Handle | None = None  # resumes after yielding to other connections
+        self._unsent = b""
+        self._is_paused = False
+        self.transport: Any = None
+        self.stalled: asyncio.Event | None = None
+        """Present while writing is paused. The event is set when the client resumes reading or disconnects."""
+        self.has_ended = False
+        """Whether the client has closed its sending side. It may still read."""
+        self.peer: tuple[str, int] = ("", 0)
+        self.certificates: tuple[bytes, ...] = ()
+        self.deadline = 0.0
+        """When the listener times out this connection, in seconds of the loop's clock; 0 means never."""
+        self.since = 0.0
+        """When the connection was opened, or last had a request or a response."""
+        self.has_spoken = False
+
+    # --- asyncio.Protocol ----------------------------------------------------------------------------
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Register with the listener, or abort if there are too many connections."""
+        self.transport = transport
+        if not self.peer[0]:
+            name = transport.get_extra_info("peername")
+            self.peer = (name[0], name[1]) if isinstance(name, tuple) else ("", 0)
+        self.certificates = shown_certificates(transport.get_extra_info("ssl_object"))
+        if not self._listener.admit(self):
+            self.state = states.CLOSED[self.state]
+            transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
+            return
+        self._set_deadline(self._listener.settings.timeouts.head)
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature
+        """Unregister once the in-flight request has finished. Disconnecting does not cancel it."""
+        self.state = states.LOST[self.state]
+        self._messages.clear()
+        if self._task is None:
+            self._release_body()
+        if self._upload is not None:
+            self._upload.fail(WireError(400, "the connection ended before the request did"))
+        if self.stalled is not None:
+            self.stalled.set()
+        self._release_waiting_work()
+        if self._task is None:
+            self._listener.forget(self)
+
+    def pause_writing(self) -> None:
+        """Apply backpressure: handle no more requests until the client reads its responses."""
+        self.stalled = self.stalled or asyncio.Event()
+        self._set_deadline(self._listener.settings.timeouts.write)
+
+    def resume_writing(self) -> None:
+        """Resume handling requests."""
+        if self.stalled is not None:
+            self.stalled.set()
+            self.stalled = None
+        if self._task is None and self.state is not states.REFUSED:
+            self._set_deadline(self._listener.settings.timeouts.idle)
+            self._handle_requests()
+
+    def eof_received(self) -> bool:
+        """Stay open to send the pending responses after a half-close, except with TLS, which does not support it."""
+        self.has_ended = True
+        self.flush()  # TLS accepts no more writes after this
+        if self._upload is not None and self._turn is None:
+            self._upload.fail(WireError(400, _CUT_SHORT))
+        self._release_waiting_work()
+        is_busy = self._task is not None or self._turn is not None or self.stalled is not None
+        return is_busy and self.state is not states.REFUSED and self.transport.get_extra_info("sslcontext") is None
+
+    def _release_waiting_work(self) -> None:
+        """Release this request's queued login work and its watch slot, which are meant for connected clients.
+
+        Without TLS, a close is indistinguishable from a half-close, so a client that half-closes loses them too.
+        """
+        if self._task is not None:
+            parts = self._listener.responder.parts
+            parts.login_work.forget(self._task)
+            parts.watchers.forget(self._task)
+
+    def data_received(self, data: bytes) -> None:
+        """Buffer and process incoming bytes."""
+        if self._unsent:
+            self.flush()  # the client is pipelining: preserve the order of responses
+        if self.state >= states.PASSED:
+            return
+        self._messages.add(data)
+        self._process_buffer() if self._turn is None else self._update_flow_control()
+
+    # --- messages ------------------------------------------------------------------------------------
+
+    @property
+    def ahead(self) -> int:
+        """Return the number of bytes received but not yet consumed."""
+        return self._messages.waiting + (0 if self._upload is None else self._upload.waiting)
+
+    def _process_buffer(self) -> None:
+        """Process the buffered bytes."""
+        self._turn = None
+        if self._upload is None:
+            self._handle_requests()
+        else:
+            self._feed_upload(self._upload)
+
+    def _handle_requests(self) -> None:
+        """Handle buffered requests until one has to wait or it is time to yield to other connections."""
+        messages, settings = self._messages, self._listener.settings
+        try:
+            for _ in range(_ANSWERS_PER_TURN):
+                if self.state > states.BODY or self.stalled is not None:
+                    break
+                head = messages.read(settings.head_bytes_max, settings.request_bytes_max)
+                if head is None:
+                    self._wait_for_more()
+                    break
+                self._respond(head)
+            else:
+                self._turn = self._listener.loop.call_soon(self._process_buffer)
+        except WireError as error:
+            self._reject_request(error)
+        if self.has_ended and self.state <= states.BODY and self._turn is None and self.stalled is None:
+            self.close()
+        if messages.waiting or self._is_paused or self._upload is not None:
+            self._update_flow_control()
+
+    def _wait_for_more(self) -> None:
+        """Set the timeout for the rest of a request. Raises WireError if the listener's body budget is exceeded."""
+        messages, timeouts = self._messages, self._listener.settings.timeouts
+        if messages.head is None:
+            if messages.has_begun:
+                self._set_deadline(timeouts.head, keep=True)
+            return
+        self._held = self._listener.hold(self._held, messages.kept)
+        if self.state is states.HEAD:
+            self.state = states.BODY_EXPECTED[self.state]
+            self.has_spoken = True
+            self._set_deadline(timeouts.body)
+            if messages.wants_invitation:
+                self.transport.write(_CONTINUE)
+        if messages.waiting:
+            self._turn = self._listener.loop.call_soon(self._process_buffer)
+
+    def _update_flow_control(self) -> None:
+        """Pause reading while the client is too far ahead of its responses or its upload's consumer, then resume."""
+        most = _AHEAD_BYTES_LOW if self._is_paused else _AHEAD_BYTES_MAX
+        if self.state >= states.PASSED or self._is_paused == (self.ahead > most) or self.transport.is_closing():
+            return
+        self._is_paused = not self._is_paused
+        self.transport.pause_reading() if self._is_paused else self.transport.resume_reading()
+        if (upload := self._upload) is not None:
+            now = self._listener.loop.time()
+            upload.pace.pause(now) if self._is_paused else upload.pace.resume(now)
+            self.deadline = upload.pace.deadline(now)
+
+    def _send_continue(self) -> None:
+        """Send `100 Continue` for an upload, unless its body has already started to arrive."""
+        if self.state is states.UPLOADING and not self.ahead:
+            self.transport.write(_CONTINUE)
+
+    def _feed_upload(self, upload: Incoming) -> None:
+        if self._messages.feed(upload, is_chunked=upload.length is None):
+            self._upload = None
+            self.state = states.UPLOAD_READ[self.state]
+            self.deadline = 0.0  # the handler that has the body is responsible for its own timeout
+        else:
+            if self._messages.waiting:
+                self._turn = self._listener.loop.call_soon(self._process_buffer)
+            elif self.has_ended:
+                upload.fail(WireError(400, _CUT_SHORT))
+            self.deadline = upload.pace.deadline(self._listener.loop.time())
+        self._update_flow_control()
+
+    # --- responses -----------------------------------------------------------------------------------
+
+    def _respond(self, head: Head) -> None:
+        listener, body = self._listener, self._messages.body
+        self._messages.body = b""  # an idle connection must not retain its last body
+        self.deadline = 0.0
+        self.has_spoken = True
+        if body is None:
+            pace = Pace(listener.loop.time(), listener.settings.timeouts.body)
+            self._upload = Incoming(head, pace, self._send_continue, self._update_flow_control)
+        answer = listener.responder.begin(head, body or b"", self, self._upload)
+        if isinstance(answer, EncodedResponse):
+            self._release_body()
+            self._send(head, answer)
+            return
+        self._task = listener.loop.create_task(self._await_and_send(head, answer))
+        self._task.add_done_callback(self._answered)
+        if self._upload is None:
+            self.state = states.BEGUN[self.state]
+            self._set_deadline(listener.settings.request_seconds_max)
+        else:
+            self.state = states.UPLOAD_BEGUN[self.state]
+            self._feed_upload(self._upload)
+
+    async def _await_and_send(self, head: Head, work: Coroutine[Any, Any, EncodedResponse]) -> None:
+        answer = await work
+        if self._held:
+            self._release_body()
+        pieces = answer.pieces
+        if pieces is None:
+            self._send(head, answer)
+            return
+        closes = self._listener.is_draining or not (head.keeps_alive and head.knows_chunks)
+        if self.state >= states.PASSED or self.transport.is_closing():
+            pieces.close()
+        elif await send(self, head, answer, pieces, self._listener, closes=closes):
+            if closes:
+                self.close()
+            else:
+                self.state = states.SENT[self.state]
+                self._set_deadline(self._listener.settings.timeouts.idle)
+
+    def _send(self, head: Head | None, answer: EncodedResponse) -> None:
+        """Write a response. If `head` is None, close the connection afterwards."""
+        if self.state >= states.PASSED or self.transport.is_closing():
+            return
+        listener = self._listener
+        closes = head is None or not head.keeps_alive or listener.is_draining or self._upload is not None
+        is_head = head is not None and head.method == "HEAD"
+        data = wire(answer, listener.fixed[answer.status], listener.date(), closes=closes, is_head=is_head)
+        if closes or self._messages.waiting:
+            self.transport.write(data)
+        else:
+            self._unsent = data
+            listener.outbox.add(self)
+        if self._upload is not None:
+            self._discard_remaining_input()
+        elif closes:
+            self.close()
+        else:
+            self.state = states.SENT[self.state]
+            if self.stalled is None:
+                self._set_deadline(listener.settings.timeouts.idle)
+
+    def _answered(self, task: asyncio.Task[None]) -> None:
+        self._task = None
+        if self._held:
+            self._release_body()
+        if task.cancelled():
+            self._send(None, of_errors(503, (TIMED_OUT,)) if task.cancelling() else of_errors(500, (INTERNAL_ERROR,)))
+        elif (error := task.exception()) is not None:
+            self._listener.report(error)
+            self.transport.abort()
+        if self.state is states.GONE:
+            self._listener.forget(self)
+        elif self.state is states.ANSWERED:
+            self.state = states.TASK_ENDED[self.state]
+            if self.has_ended or self._is_paused or self._messages.waiting:
+                self._handle_requests()
+
+    def _release_body(self) -> None:
+        """Return the body's bytes to the listener's budget, which they count against until the request is handled."""
+        self._held = self._listener.hold(self._held, 0)
+
+    def flush(self) -> None:
+        """Write the response that was held back for batching with other connections."""
+        data, self._unsent = self._unsent, b""
+        if data and not self.transport.is_closing():
+            self.transport.write(data)
+
+    def close(self) -> None:
+        """Close after writing everything. A client that does not read is aborted after the write timeout."""
+        self.flush()
+        self.state = states.CLOSED[self.state]
+        self.transport.close()
+        self._set_deadline(self._listener.settings.timeouts.write)
+
+    def _reject_request(self, error: WireError) -> None:
+        """Send an error response for a request that cannot be read."""
+        head, listener = self._messages.head, self._listener
+        self._messages.clear()
+        self._release_body()
+        if not self.transport.is_closing():
+            answer = of_errors(error.status, error.messages, headers_of(error))
+            is_head = head is not None and head.method == "HEAD"
+            self.transport.write(
+                wire(answer, listener.fixed[error.status], listener.date(), closes=True, is_head=is_head)
+            )
+            self._discard_remaining_input()
+
+    def _discard_remaining_input(self) -> None:
+        """Close after a rejection, but linger for a while and discard what the client still sends."""
+        self._upload = None
+        self._messages.clear()
+        if self.has_ended or self._listener.is_draining:
+            self.close()
+            return
+        self.state = states.REST_REFUSED[self.state]
+        if self._is_paused:
+            self.transport.resume_reading()
+        if self.transport.can_write_eof():
+            self.transport.write_eof()
+        self._set_deadline(_REFUSED_SECONDS)
+
+    # --- limits --------------------------------------------------------------------------------------
+
+    def _set_deadline(self, seconds: float, *, keep: bool = False) -> None:
+        """Set the deadline `seconds` from now; 0 means none. With `keep`, an earlier deadline stays in effect."""
+        now = self._listener.loop.time()
+        at = now + seconds if seconds > 0 else 0.0
+        if not keep:
+            self.deadline, self.since = at, now
+        elif at:
+            self.deadline = min(self.deadline or at, at)
+
+    def expire(self) -> None:
+        """Handle an expired deadline: cancel the in-flight request or close the connection."""
+        if self._task is not None and self._task.done():
+            return  # finished in this loop iteration; the deadline belongs to what follows
+        self.deadline = 0.0
+        if self._upload is not None:
+            self._upload.fail(WireError(408, _TOO_LATE))
+        elif self._task is not None:
+            self.cancel()
+        elif self.state >= states.PASSED or self.stalled is not None:
+            self.transport.abort()
+        elif self.state is states.BODY or self._messages.waiting:
+            self._reject_request(WireError(408, _TOO_LATE))
+        else:
+            self.close()
+
+    def release(self) -> bytes:
+        """Hand the transport over to the caller and return the bytes received after the head."""
+        self.state = states.PASSED_ON[self.state]
+        self._upload = None
+        self.transport.pause_reading()
+        return self._messages.clear()
+
+    @property
+    def is_busy(self) -> bool:
+        """Return whether a request is in flight."""
+        return self._task is not None
+
+    def cancel(self) -> None:
+        """Cancel the in-flight request. Writes that it has already issued may still take effect."""
+        if self._task is not None:
+            self._task.cancel()

@@ -1,0 +1,244 @@
+"""A listener: its bound sockets, its connections and their shared limits."""
+
+import asyncio
+import contextlib
+import socket
+import ssl
+import time
+from collections.abc import Callable
+from typing import Final
+
+import structlog
+
+from strongroom_node.http.errors import WireError
+from strongroom_node.http.forwarded_for import is_within
+from strongroom_node.http.responder import Responder
+from strongroom_node.http.response import DateLine
+from strongroom_node.http.server.acceptor import Acceptor, Deal, Peer
+from strongroom_node.http.server.connection import Connection
+from strongroom_node.http.server.outbox import Outbox
+from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp, share
+from strongroom_node.http.server.tls import load_certificates, make_context
+from strongroom_node.http.settings import ListenerSettings
+from strongroom_node.http.static_headers import FixedLines
+from strongroom_node.http.wire import states
+
+BODIES_BYTES_MAX: Final = 256 << 20
+"""Memory budget for all bodies being received or handled. It grows to the maximum request size if that is larger."""
+
+_SMALL_BODY_BYTES: Final = 64 << 10
+"""Bodies up to this size are accepted even when the budget is exhausted."""
+
+_SILENT_SECONDS: Final = 10.0
+"""A connection that was active this recently may be about to send another request, so it is not evicted."""
+
+_ROOM_SHARE: Final = 64
+"""At the connection limit, one in this many connections may be evicted at once."""
+
+_CANCEL_SECONDS: Final = 1.0
+"""Time allowed for a cancelled request to finish."""
+
+_log = structlog.get_logger("http")
+
+
+class Listener:
+    """Serves connections on one address; `responder` handles their requests. Call `start` first and `drain` last."""
+
+    def __init__(self, responder: Responder, now: Callable[[], float] = time.time) -> None:
+        """Create a listener. `now` returns Unix seconds. Raises TLSInvalid if the certificates are unusable."""
+        settings = responder.settings
+        self.responder = responder
+        self.loop = asyncio.get_running_loop()
+        self.context: ssl.SSLContext | None = None if settings.tls is None else make_context(settings.tls)
+        self.date = DateLine(now)
+        self.outbox = Outbox(self.loop)
+        self.is_draining = False
+        self._is_closed = False
+        self.body_bytes = 0
+        self._emptied = asyncio.Event()
+        self.connections: dict[Connection, None] = {}
+        """An ordered set of the connections, oldest first."""
+        self._servers: list[asyncio.Server] = []
+        self._acceptor: Acceptor | None = None
+        self._unix_socket: UnixSocket | None = None
+        self._sweeper: asyncio.TimerHandle | None = None
+        self._use_settings(settings)
+
+    def apply(self, settings: ListenerSettings) -> None:
+        """Apply new settings from the next request on. The address does not change."""
+        self.responder.apply(settings)
+        self._use_settings(settings)
+
+    def _use_settings(self, settings: ListenerSettings) -> None:
+        self.settings = settings
+        self.fixed = FixedLines(settings)
+
+    @property
+    def port(self) -> int:
+        """Return the bound port, or 0 for a Unix socket."""
+        if self.settings.path is not None:
+            return 0
+        if self._acceptor is not None:
+            return self._acceptor.port
+        port: int = self._servers[0].sockets[0].getsockname()[1] if self._servers else 0
+        return port
+
+    @property
+    def tls_seconds(self) -> tuple[float | None, float | None]:
+        """Return the TLS handshake and shutdown timeouts, or None for both without TLS.
+
+        The shutdown includes flushing what the client has not read yet, which may be most of the last response.
+        """
+        timeouts = self.settings.timeouts
+        return (None, None) if self.context is None else (timeouts.tls_handshake, timeouts.write or None)
+
+    @property
+    def waits_for_clients(self) -> bool:
+        """Return whether a client must send a PROXY header or a TLS handshake before its connection is set up."""
+        return self.context is not None or self.settings.proxy_protocol is not None
+
+    # --- lifecycle -----------------------------------------------------------------------------------
+
+    async def start(self, deal: Deal | None = None) -> None:
+        """Bind and accept. `deal` may pass connections to other processes. Raises OSError naming the address."""
+        settings = self.settings
+        if settings.path is not None:
+            self._unix_socket = UnixSocket(settings.path, settings)
+        if deal is not None or self.waits_for_clients:
+            self._acceptor = Acceptor(self, self._open_sockets(), deal)
+        else:
+            serve = self.loop.create_server if self._unix_socket is None else self.loop.create_unix_server
+            for bound in self._open_sockets():
+                self._servers.append(await serve(lambda: Connection(self), sock=bound, backlog=BACKLOG))
+        self._sweep_periodically()
+
+    def attend(self) -> None:
+        """Serve only connections given to `welcome`. Replaces `start`."""
+        self._acceptor = Acceptor(self, ())
+        self._sweep_periodically()
+
+    def welcome(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
+        """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
+        if self._acceptor is not None and not self._is_closed:
+            self._acceptor.welcome(client, peer, is_inside=is_inside)
+        else:
+            client.close()
+
+    def _open_sockets(self) -> list[socket.socket]:
+        if self._unix_socket is None:
+            return bind_tcp(self.settings.host, self.settings.port)
+        self._unix_socket.socket.listen(BACKLOG)
+        return [self._unix_socket.socket]
+
+    def reload(self) -> None:
+        """Reload the certificates. If this raises TLSInvalid, the old ones stay in use."""
+        if self.context is not None and self.settings.tls is not None:
+            load_certificates(self.context, self.settings.tls)
+
+    async def drain(self, seconds: float, idle_seconds: float = 0.0) -> None:
+        """Stop accepting and wait up to `seconds` for in-flight requests, then cancel them and close all connections.
+
+        Open and pending connections may send one more request within `idle_seconds`. Otherwise a client that has just
+        sent one could not know whether it was read. The response carries `Connection: close`.
+        """
+        self.is_draining = True
+        acceptor = self._stop_accepting()
+        if idle_seconds:
+            await self._wait_until_empty(idle_seconds)
+        self._is_closed = True
+        for connection in list(self.connections):
+            if not (connection.is_busy or connection.state is states.BODY):
+                connection.close()
+        await self._wait_until_empty(seconds)
+        for connection in list(self.connections):
+            connection.cancel() if connection.is_busy else connection.transport.abort()
+        await self._wait_until_empty(_CANCEL_SECONDS)
+        acceptor.give_up()
+        if self._sweeper is not None:
+            self._sweeper.cancel()
+        if self._unix_socket is not None:
+            self._unix_socket.remove()
+
+    def _stop_accepting(self) -> Acceptor:
+        """Close the listening sockets, but serve the clients in their backlogs, which consider themselves connected."""
+        if self._acceptor is None:
+            bound = [one for server in self._servers for one in server.sockets]
+            self._acceptor = Acceptor(self, [share(one.fileno()) for one in bound])
+            for server in self._servers:
+                server.close()
+        self._acceptor.close()
+        return self._acceptor
+
+    async def _wait_until_empty(self, seconds: float) -> None:
+        if self.connections or self._has_pending_connections():
+            self._emptied.clear()
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._emptied.wait(), seconds)
+
+    def _has_pending_connections(self) -> bool:
+        """Return whether any connection is still pending."""
+        return not self._is_closed and self._acceptor is not None and self._acceptor.is_busy
+
+    # --- connections ---------------------------------------------------------------------------------
+
+    def admit(self, connection: Connection) -> bool:
+        """Register a new connection. At the connection limit, evict the connections that have been idle longest.
+
+        Return False if none can be evicted or the listener is closed.
+        """
+        most = self.settings.connections_max
+        if self._is_closed or (len(self.connections) >= most and not self._evict_idle(most)):
+            return False
+        self.connections[connection] = None
+        return True
+
+    def _evict_idle(self, most: int) -> bool:
+        """Evict a batch of idle connections, unused ones first. Finding a batch costs no more than finding one."""
+        before = self.loop.time() - _SILENT_SECONDS
+        silent = [one for one in self.connections if not (one.is_busy or (one.has_spoken and one.since > before))]
+        silent.sort(key=lambda connection: (connection.has_spoken, connection.since))
+        for connection in silent[: 1 + most // _ROOM_SHARE]:
+            self.connections.pop(connection, None)
+            connection.transport.abort()
+        return bool(silent)
+
+    def forget(self, connection: Connection) -> None:
+        """Unregister a closed connection."""
+        self.connections.pop(connection, None)
+        self.note_end()
+
+    def note_end(self) -> None:
+        """Wake `drain` if the last open or pending connection has gone."""
+        if self.is_draining and not self.connections and not self._has_pending_connections():
+            self._emptied.set()
+
+    def hold(self, before: int, after: int) -> int:
+        """Change a body's share of the memory budget from `before` to `after` bytes. Raises WireError (503)."""
+        total = self.body_bytes + after - before
+        most = self.settings.request_bytes_max
+        if after > max(before, _SMALL_BODY_BYTES) and total > max(BODIES_BYTES_MAX, most) and most > 0:
+            raise WireError(503, "too many large requests are arriving; nothing was done")
+        self.body_bytes = total
+        return after
+
+    def sweep(self, now: float) -> None:
+        """Time out the connections whose deadline is before `now`, in seconds of the loop's clock."""
+        for connection in [c for c in self.connections if 0 < c.deadline < now]:
+            connection.expire()
+
+    def _sweep_periodically(self) -> None:
+        self.sweep(self.loop.time())
+        self._sweeper = self.loop.call_later(self.settings.timeouts.sweep, self._sweep_periodically)
+
+    def report(self, error: BaseException) -> None:
+        """Log an error for which no response could be sent."""
+        _log.error("connection failed", error=type(error).__name__)
+
+    def trusts_proxy(self, address: str) -> bool | None:
+        """Return whether to trust a peer's PROXY header, or None if the peer must be rejected."""
+        rule = self.settings.proxy_protocol
+        if rule is None or rule.behavior == "use_always":
+            return rule is not None
+        if is_within(address, rule.authorized):
+            return True
+        return False if rule.behavior == "allow_authorized" else None

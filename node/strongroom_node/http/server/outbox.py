@@ -1,0 +1,40 @@
+"""Batch the writes of all responses that become ready in one event loop iteration.
+
+Each write wakes the reading process. If it shares the machine, it often runs before the next response is ready, and
+these context switches cost more than most responses do.
+"""
+
+import asyncio
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from strongroom_node.http.server.connection import Connection
+
+
+class Outbox:
+    """The connections with a response to send. While responses come one at a time, each is sent immediately."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._waiting: list[Connection] = []
+        self._is_alone = False
+        self._sent_at = 0.0
+
+    def add(self, connection: "Connection") -> None:
+        """Call `connection.flush` now or in the next loop iteration."""
+        if self._is_alone and not self._waiting:
+            # The loop's clock is constant within an iteration, so an equal time may mean a second response in it.
+            now = self._loop.time()
+            if now != self._sent_at:
+                self._sent_at = now
+                connection.flush()
+                return
+        if not self._waiting:
+            self._loop.call_soon(self._send)
+        self._waiting.append(connection)
+
+    def _send(self) -> None:
+        waiting, self._waiting = self._waiting, []
+        self._is_alone = len(waiting) == 1
+        for connection in waiting:
+            connection.flush()

@@ -1,0 +1,104 @@
+"""Relay a connection's bytes, unchanged, to and from another process of this node."""
+
+import asyncio
+import socket
+from typing import TYPE_CHECKING, Any
+
+from strongroom_node.http.wire.head import Head
+
+if TYPE_CHECKING:
+    from strongroom_node.http.server.connection import Connection
+
+
+class _End(asyncio.Protocol):
+    """One of the relay's two transports. It is read only as fast as the other one can be written."""
+
+    def __init__(self, transport: Any = None) -> None:
+        self.transport = transport
+        self.is_done = asyncio.Event()
+        """Set when this side has finished sending."""
+        self.ended = asyncio.Event()
+        self.other: _End
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = transport
+
+    def data_received(self, data: bytes) -> None:
+        self.other.transport.write(data)
+
+    def eof_received(self) -> bool:
+        """Propagate a half-close. With TLS, or once both sides have sent EOF, close both transports."""
+        self.is_done.set()
+        other = self.other.transport
+        if self.other.is_done.is_set() or not other.can_write_eof():
+            return False
+        if not other.is_closing():
+            other.write_eof()
+        return self.transport.get_extra_info("sslcontext") is None
+
+    def pause_writing(self) -> None:
+        self.other.transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        self.other.transport.resume_reading()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.is_done.set()
+        self.ended.set()
+        if exc is None:
+            self.other.transport.close()
+        else:
+            self.other.transport.abort()
+
+
+class _Client(_End):
+    """The client's side. As on any connection, the listener aborts a client that stops reading."""
+
+    def __init__(self, connection: "Connection") -> None:
+        super().__init__(connection.transport)
+        self._connection = connection
+
+    def pause_writing(self) -> None:
+        super().pause_writing()
+        self._connection.pause_writing()
+
+    def resume_writing(self) -> None:
+        if not self.other.is_done.is_set():
+            self._connection.deadline = 0.0
+        super().resume_writing()
+
+
+async def relay(connection: "Connection", arrived: bytes, inner: socket.socket) -> None:
+    """Relay the connection through `inner` until both sides have closed. `arrived` holds the bytes already received."""
+    near, far = _Client(connection), _End()
+    near.other, far.other = far, near
+    connection.deadline = 0.0
+    try:
+        await asyncio.get_running_loop().create_unix_connection(lambda: far, sock=inner)
+        if connection.transport.is_closing():
+            return  # the client has disconnected, and `near` would never be notified
+        far.transport.write(arrived)
+        connection.transport.set_protocol(near)
+        connection.transport.resume_reading()
+        await far.is_done.wait()
+        connection.pause_writing()  # start the write timeout for the client to read the rest and close
+        await far.ended.wait()
+        await near.ended.wait()
+    finally:
+        if far.transport is not None:
+            far.transport.abort()
+        connection.transport.abort()
+        connection.connection_lost(None)
+
+
+def message_bytes(head: Head, body: bytes | None) -> bytes:
+    """Serialize a parsed request. If `body` is None, return only the head; the body is relayed as it arrives."""
+    version = "1.1" if head.knows_chunks else "1.0"
+    lines = [
+        f"{head.method} {head.target} HTTP/{version}",
+        *(f"{name}: {value}" for name, value in head.headers.items()),
+    ]
+    start = "\r\n".join((*lines, "", "")).encode(errors="surrogateescape")
+    if body is None or head.length is not None:
+        return start + (body or b"")
+    return start + (b"%x\r\n%b\r\n" % (len(body), body) if body else b"") + b"0\r\n\r\n"

@@ -1,0 +1,127 @@
+"""A listener's TLS configuration, with certificates that can be reloaded at runtime."""
+
+import ssl
+from pathlib import Path
+from typing import Final
+
+from cryptography import x509
+
+from strongroom_node.config.cipher_suites import OF_TLS_13, OFFERED
+from strongroom_node.http.server.client_certificates import ask_any
+from strongroom_node.http.settings import TLSSettings
+from strongroom_node.sdk.certificates import load_certificate_files, trust_file
+from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_of
+
+_VERSIONS: Final = {
+    "tls10": ssl.TLSVersion.TLSv1,
+    "tls11": ssl.TLSVersion.TLSv1_1,
+    "tls12": ssl.TLSVersion.TLSv1_2,
+    "tls13": ssl.TLSVersion.TLSv1_3,
+}
+
+
+class TLSInvalid(ValueError):
+    """A listener's TLS files or options are unusable. The message names the cause."""
+
+
+class ServerContext(ssl.SSLContext):
+    """The listener's permanent context. Every handshake switches to `current`, which has the latest certificates.
+
+    Reloading into a context in use would not work. OpenSSL keeps one certificate per key type, so some clients would
+    still get a replaced RSA certificate after an EC certificate was loaded.
+    """
+
+    current: ssl.SSLContext
+    life: tuple[float, float] | None
+    """The certificate's `not_before` and `not_after` in Unix seconds, or None if they cannot be parsed."""
+
+
+def make_context(settings: TLSSettings) -> ServerContext:
+    """Create a server context. Raises TLSInvalid naming the offending file or setting."""
+    context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
+    _configure_context(context, settings)
+    context.current = context
+    context.life = _read_validity(settings.certificate)
+    context.sni_callback = _switch_to_current
+    return context
+
+
+def _switch_to_current(handshake: ssl.SSLObject, _name: str | None, context: ssl.SSLContext) -> None:
+    """Switch to the current context. This SNI callback runs in every handshake, even without a server name."""
+    if isinstance(context, ServerContext):
+        handshake.context = context.current
+
+
+def _configure_context(context: ssl.SSLContext, settings: TLSSettings) -> None:
+    try:
+        context.minimum_version = _VERSIONS[settings.version_min]
+        context.maximum_version = _VERSIONS[settings.version_max]
+    except KeyError as error:
+        raise TLSInvalid(f"unknown TLS version {error.args[0]}") from error
+    if context.minimum_version > context.maximum_version:
+        raise TLSInvalid("tls_min_version is above tls_max_version")
+    context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
+    context.set_alpn_protocols(["http/1.1"])
+    _choose_ciphers(context, settings.cipher_suites)
+    _load_certificate(context, settings)
+    _configure_client_auth(context, settings)
+
+
+def _choose_ciphers(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
+    unknown = [suite for suite in suites if suite not in OFFERED and suite not in OF_TLS_13]
+    if unknown:
+        raise TLSInvalid(f"unsupported cipher suite {unknown[0]}")
+    chosen = ":".join(OFFERED[suite] for suite in suites if suite in OFFERED)
+    if chosen:
+        context.set_ciphers(chosen)
+
+
+def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> None:
+    if settings.client_ca is not None:
+        try:
+            trust_file(context, settings.client_ca)
+        except (OSError, ssl.SSLError) as error:
+            fault = fault_of(settings.client_ca, CERTIFICATE)
+            raise TLSInvalid(fault or f"{settings.client_ca}: {_describe_error(error)}") from error
+    if settings.requires_client_certificate:
+        if settings.client_ca is None:
+            raise TLSInvalid("tls_require_and_verify_client_cert needs tls_client_ca_file")
+        context.verify_mode = ssl.CERT_REQUIRED
+    elif settings.asks_client_certificate and not ask_any(context) and settings.client_ca is not None:
+        context.verify_mode = ssl.CERT_OPTIONAL
+
+
+def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
+    """Reload the certificate, key and client CA for new handshakes. Open connections are unaffected.
+
+    `context` must come from `make_context`. Raises TLSInvalid without changing anything.
+    """
+    if not isinstance(context, ServerContext):
+        raise TypeError("only a context of make_context can take up other certificates")
+    fresh = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    _configure_context(fresh, settings)
+    context.current = fresh
+    context.life = _read_validity(settings.certificate)
+
+
+def _read_validity(certificate: Path) -> tuple[float, float] | None:
+    try:
+        shown = x509.load_pem_x509_certificate(certificate.read_bytes())
+    except (OSError, ValueError):  # OpenSSL accepted the certificate, which is what matters
+        return None
+    return shown.not_valid_before_utc.timestamp(), shown.not_valid_after_utc.timestamp()
+
+
+def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
+    certificate, key = settings.certificate, settings.key
+    try:
+        load_certificate_files(context, certificate, key)
+    except (OSError, ssl.SSLError, ValueError) as error:
+        fault = fault_of(certificate, CERTIFICATE) or fault_of(key, KEY)
+        if not fault and getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
+            fault = f"{key}: this key does not belong to the certificate {certificate}"
+        raise TLSInvalid(fault or f"{certificate}, {key}: {_describe_error(error)}") from error
+
+
+def _describe_error(error: Exception) -> str:
+    return error.strerror or type(error).__name__ if isinstance(error, OSError) and error.strerror else str(error)

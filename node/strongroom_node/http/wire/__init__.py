@@ -1,0 +1,1 @@
+"""The HTTP/1.1 wire protocol: parsers and the state machine of a connection. No I/O."""

@@ -1,0 +1,122 @@
+"""Split a client's byte stream into HTTP messages. No I/O, no clock."""
+
+from typing import Final
+
+from strongroom_node.http.errors import WireError
+from strongroom_node.http.settings import HEADERS_MAX
+from strongroom_node.http.upload import Incoming, is_upload
+from strongroom_node.http.wire.body import TOO_LARGE, ChunkedBody, SizedBody
+from strongroom_node.http.wire.head import HEAD_END, Head, HeadParser
+
+_CHUNKED_BYTES_PER_TURN: Final = 8 << 10
+"""Chunked bytes parsed before yielding to other connections: at most about 1,400 chunks at 1 to 1.5 us each."""
+
+
+class Messages:
+    """The receive buffer of one connection and the message being parsed from it."""
+
+    __slots__ = (
+        "_at",
+        "_buffer",
+        "_parser",
+        "_reading",
+        "body",
+        "has_begun",
+        "head",
+        "kept",
+        "waiting",
+        "wants_invitation",
+    )
+
+    def __init__(self) -> None:
+        self._parser = HeadParser(HEADERS_MAX)
+        self._buffer = b""
+        self._at = 0
+        self.waiting = 0
+        """Number of buffered bytes that have not been consumed."""
+        self._reading: SizedBody | ChunkedBody = SizedBody(0)
+        self.head: Head | None = None
+        """The head of the message whose body is being received."""
+        self.body: bytes | None = b""
+        """The body of the message that `read` last returned. None for an upload, which is consumed through `feed`."""
+        self.kept = 0
+        """Number of bytes received of the current body."""
+        self.has_begun = False
+        """After `read` returned None: whether part of a head, or an empty line before one, has arrived."""
+        self.wants_invitation = False
+        """Whether the client is waiting for `100 Continue` and has not started sending the body."""
+
+    def add(self, data: bytes) -> None:
+        """Append received bytes to the buffer."""
+        self._buffer = self._buffer[self._at :] + data if self.waiting else data
+        self._at, self.waiting = 0, len(self._buffer)
+
+    def clear(self) -> bytes:
+        """Reset the buffer and return the unconsumed bytes."""
+        rest, self._buffer, self._at = self._buffer[self._at :], b"", 0
+        self.head, self.kept, self.waiting = None, 0, 0
+        return rest
+
+    def read(self, head_bytes_max: int, body_bytes_max: int) -> Head | None:
+        """Return the next message's head once the message is complete or is an upload. Its body is in `body`.
+
+        Return None if more data is needed or, when `waiting` is nonzero, to yield to other connections. Raises
+        WireError for a malformed or oversized message, after which the start of the next message is unknown.
+        """
+        head = self.head
+        if head is None:
+            head = self._read_head(head_bytes_max)
+            if head is None:
+                return None
+            if head.length == 0:
+                self.body = b""
+                return head
+            if is_upload(head):
+                self.body = None
+                return head
+            self.head = head
+            self._reading = _create_body_parser(head, body_bytes_max)
+            self.wants_invitation = head.expects_continue and not self.waiting
+        if not self.feed(self._reading, is_chunked=head.length is None):
+            self.kept = self._reading.size
+            return None
+        self.body = self._reading.take()
+        self.head, self.kept = None, 0
+        return head
+
+    def feed(self, body: SizedBody | ChunkedBody | Incoming, *, is_chunked: bool) -> bool:
+        """Feed buffered bytes to a body, up to the limit for one turn. Return whether the body is complete."""
+        buffer, at = self._buffer, self._at
+        stop = at + _CHUNKED_BYTES_PER_TURN
+        if is_chunked and stop < len(buffer):
+            end = body.feed(buffer[at:stop], 0)
+            self._at = stop if end is None else at + end
+        else:
+            end = body.feed(buffer, at)
+            self._at = len(buffer) if end is None else end
+        self.waiting = len(buffer) - self._at
+        return end is not None
+
+    def _read_head(self, bytes_max: int) -> Head | None:
+        buffer, start = self._buffer, self._at
+        at = start
+        if buffer.startswith(b"\r\n", at):  # RFC 9112, section 2.2: an empty line before a request is ignored
+            at = self._at = at + 2
+            self.waiting -= 2
+        end = buffer.find(HEAD_END, at, at + bytes_max)
+        if end < 0:
+            if len(buffer) - at >= bytes_max:
+                raise WireError(431, "request head is too large")
+            self.has_begun = len(buffer) > start
+            return None
+        end += len(HEAD_END)
+        self._at, self.waiting = end, len(buffer) - end
+        return self._parser.parse(buffer if end - at == len(buffer) else buffer[at:end])
+
+
+def _create_body_parser(head: Head, bytes_max: int) -> SizedBody | ChunkedBody:
+    if head.length is None:
+        return ChunkedBody(bytes_max)
+    if head.length > bytes_max > 0:
+        raise WireError(413, TOO_LARGE)
+    return SizedBody(head.length)

@@ -1,0 +1,111 @@
+"""The watch tells that a seal is away while nobody needs it, and has stored keys wrapped anew."""
+
+import pytest
+from structlog.testing import capture_logs
+from support.fake_kms import FakeKMS
+from support.house import House
+
+from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, ROOT_KEY_PATH
+from strongroom_node.core.ceremonies.seal_health import HEALTHY_SECONDS, UNHEALTHY_SECONDS, SealWatch
+from strongroom_storage.errors import LogFailed, NotActive
+from strongroom_storage.seal.errors import SealUnavailable
+from strongroom_storage.seal.wrapped import wrapped_key
+
+
+@pytest.fixture
+def service():
+    return FakeKMS()
+
+
+@pytest.fixture
+async def house(service):
+    made = House(seal=service.seal())
+    await made.store.start()
+    keys = await made.ask("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
+    made.keys = keys["recovery_keys"]
+    yield made
+    await made.keeper.stop()
+    await made.store.close()
+
+
+def key_ids(house):
+    return {wrapped_key(house.store.barrier.get_plain(path)).key_id for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)}
+
+
+async def test_absence_is_told_once_and_counted(service, house):
+    watch = house.keeper.watch
+    assert await watch.look() == HEALTHY_SECONDS
+    service.failure = SealUnavailable("connection refused")
+    with capture_logs() as logs:
+        assert await watch.look() == UNHEALTHY_SECONDS
+        house.time += 60
+        assert await watch.look() == UNHEALTHY_SECONDS
+        house.time += 30
+        assert house.keeper.seal_unreachable_seconds == 90
+        service.failure = None
+        assert await watch.look() == HEALTHY_SECONDS
+    assert house.keeper.seal_unreachable_seconds == 0
+    assert [(entry["log_level"], entry["event"]) for entry in logs] == [
+        ("warning", "seal is not healthy"),
+        ("info", "seal is healthy again"),
+    ]
+    assert (logs[0]["reason"], logs[1]["after_seconds"]) == ("connection refused", 90)
+    assert (await house.status())["sealed"] is False
+
+
+async def test_keys_under_a_rotated_key_are_wrapped_anew_in_one_commit(service, house):
+    assert key_ids(house) == {"key:v1"}
+    service.rotate()
+    before = house.store.applied_index
+    assert await house.keeper.watch.look() == HEALTHY_SECONDS
+    assert key_ids(house) == {"key:v2"}
+    assert house.store.applied_index == before + 1
+    await house.keeper.watch.look()
+    assert house.store.applied_index == before + 1
+    service.versions[0] = service.versions[1]  # the old version is gone
+    await house.keeper.stop()
+    again = House(seal=service.seal(), store=house.store)
+    await again.keeper.start()
+    assert not again.keeper.is_sealed
+    await again.keeper.seal()
+    assert (await again.unseal(*house.keys))["sealed"] is False
+    await again.keeper.stop()
+
+
+async def test_a_start_after_a_rotation_wraps_anew_too(service, house):
+    await house.keeper.stop()
+    service.rotate()
+    again = House(seal=service.seal(), store=house.store)
+    await again.keeper.start()
+    await again.keeper.watch.look()
+    assert key_ids(house) == {"key:v2"}
+    await again.keeper.stop()
+
+
+async def test_a_standby_leaves_it_to_the_active_node(service, house, monkeypatch):
+    def refuse():
+        raise NotActive("standby")
+
+    service.rotate()
+    monkeypatch.setattr(house.store.group, "admit", refuse)
+    assert await house.keeper.watch.look() == HEALTHY_SECONDS
+    assert key_ids(house) == {"key:v1"}
+    monkeypatch.undo()
+    await house.keeper.tend()  # as when it becomes active
+    assert key_ids(house) == {"key:v2"}
+
+
+async def test_what_cannot_be_done_now_is_tried_again_soon(service):
+    async def tend():
+        raise LogFailed("disk full")
+
+    with capture_logs() as logs:
+        assert await SealWatch(service.seal(), tend).look() == UNHEALTHY_SECONDS
+    assert [entry["event"] for entry in logs] == ["stored keys were not wrapped anew"]
+
+
+async def test_a_sealed_node_is_not_tended(service, house):
+    service.rotate()
+    await house.keeper.seal()
+    await house.keeper.watch.look()
+    assert key_ids(house) == {"key:v1"}

@@ -1,0 +1,122 @@
+"""The end of an engine that holds something outside of the store."""
+
+import asyncio
+
+import pytest
+from structlog.testing import capture_logs
+
+from strongroom_node.core import engine_cleanup as closing_module
+from strongroom_node.core.engine_cleanup import close
+from strongroom_node.sdk.engine import Engine, EngineType
+from strongroom_node.sdk.errors import Sealed
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.running import BackgroundTasks
+
+
+class Holding(Engine):
+    """Holds a connection from its first request on."""
+
+    opened = 0
+
+    async def close(self):
+        type(self).opened -= 1
+
+
+async def _connect(engine, _request):
+    type(engine).opened += 1
+    return Response(data={"path": engine.mount.path})
+
+
+@pytest.fixture
+async def holding(node):
+    """A mount whose engine holds one connection; the engine's class, which counts what is open."""
+    kind = type("Holding", (Holding,), {})
+    node.core.parts.plugins.provide(EngineType("holding", "", make=kind, paths=(Path("use", read=_connect),)))
+    await node.ask("update", "sys/mounts/held", type="holding")
+    await node.ask("read", "held/use")
+    assert kind.opened == 1
+    return kind
+
+
+async def _settle():
+    await asyncio.sleep(0)
+    await asyncio.sleep(0)
+
+
+async def test_an_engine_is_closed_when_its_mount_is_tuned(node, holding):
+    await node.ask("update", "sys/mounts/held/tune", description="another")
+    await _settle()
+    assert holding.opened == 0
+    await node.ask("read", "held/use")
+    assert holding.opened == 1
+
+
+async def test_an_engine_is_closed_when_its_mount_is_moved(node, holding):
+    await node.ask("update", "sys/remount", **{"from": "held", "to": "moved"})
+    async with asyncio.timeout(60):
+        while "moved/" not in node.core.parts.mounts.all():
+            await asyncio.sleep(0)
+    await _settle()
+    assert holding.opened == 0
+    assert (await node.ask("read", "moved/use")).data == {"path": "moved/"}
+
+
+async def test_an_engine_is_closed_when_its_mount_is_disabled(node, holding):
+    await node.ask("delete", "sys/mounts/held")
+    await _settle()
+    assert holding.opened == 0
+
+
+async def test_an_engine_is_closed_before_the_node_is_sealed(node, holding):
+    await node.core.keeper.seal()
+    assert holding.opened == 0
+
+
+async def test_an_engine_is_closed_when_the_node_is_active_no_more(node, holding):
+    await node.core.activity.stop()
+    await _settle()
+    assert holding.opened == 0
+    await node.ask("read", "held/use")  # a standby answers too
+    assert holding.opened == 1
+
+
+async def test_no_engine_is_made_while_the_others_are_closed(node, holding):
+    closing = asyncio.create_task(node.core.parts.router.close())
+    await asyncio.sleep(0)
+    assert isinstance(await node.refusal("read", "held/use"), Sealed)
+    await closing
+    node.core.parts.router.reopen()
+    await node.ask("read", "held/use")
+    assert holding.opened == 1
+
+
+async def test_an_engine_that_hangs_or_fails_holds_up_no_other(monkeypatch):
+    monkeypatch.setattr(closing_module, "CLOSE_SECONDS_MAX", 0.0)
+    closed = []
+
+    class Hangs(Engine):
+        def __init__(self):
+            pass
+
+        async def close(self):
+            await asyncio.Event().wait()
+
+    class Fails(Hangs):
+        async def close(self):
+            raise ZeroDivisionError
+
+    class Closes(Hangs):
+        async def close(self):
+            closed.append(self)
+
+    closing = BackgroundTasks()
+    with capture_logs() as logs:
+        for engine in (Hangs(), Fails(), Closes()):
+            close(engine, f"{type(engine).__name__}/", closing)
+        await closing.join()
+    assert len(closed) == 1
+    assert {entry["path"]: entry["event"] for entry in logs} == {
+        "Hangs/": "engine not closed in time",
+        "Fails/": "engine not closed",
+    }

@@ -1,0 +1,99 @@
+"""Unix sockets: mode, owner, and files that others left."""
+
+import asyncio
+import contextlib
+import os
+import socket
+import stat
+
+import pytest
+from support.edge import Client, FakeCore, edge, listener_over
+
+from strongroom_node.http.server.sockets import bind_tcp
+from strongroom_node.http.settings import ProxyProtocol
+
+STS = "max-age=31536000; includeSubDomains"
+
+
+@pytest.mark.parametrize(("mode", "shown"), [(None, 0o600), (0o660, 0o660)])
+async def test_unix_socket(tmp_path, mode, shown):
+    path = tmp_path / "s"
+    async with edge(path=path, socket_mode=mode, socket_user=str(os.getuid()), socket_group=str(os.getgid())) as node:
+        assert stat.S_IMODE(path.stat().st_mode) == shown
+        assert node.listener.port == 0
+        client = await node.connect()
+        assert await client.is_alive()
+        assert node.core.requests[0].remote_address == ""
+        umask = os.umask(0)
+        os.umask(umask)
+        assert umask != 0o177
+    assert not path.exists()
+
+
+async def test_stale_socket_file(tmp_path):
+    path = tmp_path / "s"
+    with socket.socket(socket.AF_UNIX) as left:
+        left.bind(str(path))
+    async with edge(path=path) as node:
+        assert await (await node.connect()).is_alive()
+
+
+async def test_socket_of_a_live_server(tmp_path):
+    path = tmp_path / "s"
+    async with edge(path=path) as node:
+        with pytest.raises(OSError, match="another server"):
+            await listener_over(path=path).start()
+        assert await (await node.connect()).is_alive()
+
+
+async def test_a_successors_socket_stays(tmp_path):
+    path = tmp_path / "s"
+    async with edge(path=path):
+        path.rename(tmp_path / "old")
+        with socket.socket(socket.AF_UNIX) as successor:
+            successor.bind(str(path))
+    assert path.exists()
+
+
+@pytest.mark.parametrize("more", [{"socket_user": "nobody-of-that-name"}, {"socket_group": "no-such-group"}])
+async def test_unix_socket_that_cannot_be(tmp_path, more):
+    path = tmp_path / "s"
+    with pytest.raises(OSError, match="there is no"):
+        await listener_over(path=path, **more).start()
+    assert not path.exists()
+    path.write_text("mine")
+    with pytest.raises(OSError, match="in use"):
+        await listener_over(path=path).start()
+    assert path.read_text() == "mine"
+
+
+@pytest.mark.parametrize("host", ["::", ""])
+@pytest.mark.parametrize("more", [{}, {"proxy_protocol": ProxyProtocol("allow_authorized")}])
+async def test_every_address_means_both_families(host, more):
+    """As in Go: Vault's Helm chart listens on `[::]:8200`, and its probes come by IPv4."""
+    core = FakeCore()
+    async with edge(core, host=host, **more) as node:
+        port = node.listener.port
+        wanted = ["127.0.0.1", *(["::1"] if has_ipv6_loopback() else [])]
+        for address in wanted:
+            reader, writer = await asyncio.open_connection(address, port)
+            assert await Client(reader, writer).is_alive()
+            writer.close()
+        assert [request.remote_address for request in core.requests] == wanted
+
+
+def has_ipv6_loopback():
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET6) as probe:
+        probe.bind(("::1", 0))
+        return True
+    return False
+
+
+def test_a_port_that_one_family_has_not_free_is_refused_whole():
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        with pytest.raises(OSError, match="in use") as caught:
+            bind_tcp("::", port)
+        assert caught.value.filename == f"0.0.0.0:{port}"
+        if has_ipv6_loopback():
+            socket.create_server(("::1", port), family=socket.AF_INET6).close()  # nothing was left bound

@@ -1,0 +1,91 @@
+"""What a body may have too much of, against a loop over its marks."""
+
+import re
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from strongroom_node.http import json_limits
+from strongroom_node.http.json_limits import ESCAPES_MAX, TooMuch, look_at, require_small
+from strongroom_node.http.settings import JSONLimits
+
+MARK = re.compile(rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"?|[\[\]{},]', re.DOTALL)
+
+
+def is_too_much(body, limits):
+    """Mark by mark."""
+    depth = strings = containers = commas = 0
+    for match in MARK.finditer(body):
+        mark = match[0][:1]
+        strings += mark == b'"'
+        containers += mark in b"[{"
+        commas += mark == b","
+        depth += (mark in b"[{") - (mark in b"]}")
+        if depth > limits.depth or strings > limits.strings > 0 or max(commas, containers) > limits.entries > 0:
+            return True
+    return False
+
+
+def refuses(body, limits):
+    try:
+        for _ in look_at(body, limits):
+            pass
+    except TooMuch:
+        return True
+    return False
+
+
+STRING = st.text(st.sampled_from('a"\\,[]{}'), max_size=6).map(
+    lambda text: '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
+)
+DOCUMENT = st.recursive(
+    st.one_of(STRING, st.just("1")),
+    lambda inner: st.one_of(
+        st.lists(inner, max_size=4).map(lambda parts: "[" + ",".join(parts) + "]"),
+        st.lists(st.tuples(STRING, inner), max_size=4).map(
+            lambda pairs: "{" + ",".join(f"{name}:{value}" for name, value in pairs) + "}"
+        ),
+    ),
+    max_leaves=12,
+)
+
+
+@settings(max_examples=300)
+@given(DOCUMENT, st.integers(1, 4), st.integers(0, 9), st.integers(0, 9), st.integers(1, 9))
+def test_counts_what_a_loop_over_all_marks_counts(document, depth, strings, entries, size):
+    limits, body = JSONLimits(depth, strings, entries), document.encode()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(json_limits, "_PARTED_BYTES", size)
+        patch.setattr(json_limits, "_COUNTED_BYTES", size)
+        assert refuses(body, limits) == is_too_much(body, limits)
+
+
+def test_too_many_escapes():
+    assert refuses(b'{"a":"' + b"\\n" * (ESCAPES_MAX + 1) + b'"}', JSONLimits())
+    assert not refuses(b'{"a":"' + b"\\n" * (ESCAPES_MAX - 1) + b'"}', JSONLimits())
+
+
+def test_long_bodies_are_looked_at_with_pauses():
+    assert len(list(look_at(b'{"a":"' + b"x" * (32 << 20) + b'"}', JSONLimits()))) > 10
+
+
+@pytest.mark.parametrize("mark", [b"[", b"{", b",", b'"'])
+def test_what_needs_no_token_has_few_marks(mark):
+    require_small(b'{"jwt":"' + b"x" * 100_000 + b'"}')
+    with pytest.raises(TooMuch):
+        require_small(mark * 51_000)
+
+
+def test_few_numbers_have_hundreds_of_digits():
+    modulus = b"9" * 1233  # of an RSA key with 4096 bits
+    assert not refuses(b'{"a":[' + b",".join([modulus] * 100) + b"]}", JSONLimits())
+    assert not refuses(b'{"a":"' + b"9" * 4_000_000 + b'"}', JSONLimits())
+    assert refuses(b'{"a":[' + b",".join([modulus] * 2000) + b"]}", JSONLimits())
+
+
+@pytest.mark.parametrize("offset", range(32))
+def test_a_long_number_is_found_wherever_it_begins(offset):
+    require_small(b"x" * offset + b"9" * 319 + b"x" * 99)
+    with pytest.raises(TooMuch):
+        require_small(b"x" * offset + b"9" * 320 + b"x" * 99)

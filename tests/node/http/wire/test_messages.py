@@ -1,0 +1,94 @@
+"""Cutting a stream of bytes into messages, without a connection."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from support.edge import message
+
+from strongroom_node.http.errors import WireError
+from strongroom_node.http.wire.messages import Messages
+
+CHUNKED = b"POST /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
+STREAM = (
+    message("LIST", "/v1/a")
+    + message("POST", "/v1/b", body=b"GET / HTTP/1.1\r\n\r\n")
+    + b"\r\n"
+    + CHUNKED
+    + b"3\r\nabc\r\n1;x=y\r\nd\r\n0\r\n\r\n"
+    + message("GET", "/v1/c")
+)
+
+
+def read(messages, head_bytes_max=1000, body_bytes_max=1000):
+    """Method and body of all messages that are there."""
+    found = []
+    while (head := messages.read(head_bytes_max, body_bytes_max)) is not None:
+        found.append((head.method, messages.body))
+    return found
+
+
+@given(st.lists(st.integers(0, len(STREAM)), max_size=8))
+def test_any_pieces_give_the_same_messages(cuts):
+    messages, found, at = Messages(), [], 0
+    for cut in [*sorted(cuts), len(STREAM)]:
+        messages.add(STREAM[at:cut])
+        found += read(messages)
+        at = cut
+    assert found == [("LIST", b""), ("POST", b"GET / HTTP/1.1\r\n\r\n"), ("POST", b"abcd"), ("GET", b"")]
+    assert messages.waiting == messages.kept == 0
+
+
+def test_what_is_known_of_a_message_that_has_not_come_whole():
+    messages = Messages()
+    assert messages.read(1000, 1000) is None
+    assert not messages.has_begun
+    messages.add(b"\r\n")
+    assert messages.read(1000, 1000) is None
+    assert messages.has_begun
+    messages.add(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n")
+    assert messages.read(1000, 1000) is None
+    assert messages.wants_invitation
+    assert (messages.head.method, messages.kept) == ("POST", 0)
+    messages.add(b"abc")
+    assert messages.read(1000, 1000) is None
+    assert messages.kept == 3
+    messages.add(b"dGET")
+    assert read(messages) == [("POST", b"abcd")]
+    assert (messages.head, messages.kept, messages.clear(), messages.waiting) == (None, 0, b"GET", 0)
+
+
+@pytest.mark.parametrize(
+    ("data", "status"),
+    [
+        (b"x" * 200, 431),
+        (b"nonsense\r\n\r\n", 400),
+        (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 101\r\n\r\n", 413),
+        (CHUNKED + b"65\r\n", 413),
+        (CHUNKED + b"x\r\n", 400),
+    ],
+)
+def test_refusals(data, status):
+    messages = Messages()
+    messages.add(data)
+    with pytest.raises(WireError) as refused:
+        messages.read(150, 100)
+    assert refused.value.status == status
+
+
+def test_a_body_in_tiny_chunks_is_read_in_turns():
+    messages = Messages()
+    messages.add(CHUNKED + b"1\r\nx\r\n" * 10_000 + b"0\r\n\r\n")
+    turns = 1
+    while messages.read(1000, 20_000) is None:
+        assert messages.waiting
+        turns += 1
+    assert messages.body == b"x" * 10_000
+    assert turns > 4
+
+
+def test_an_upload_is_given_before_its_body():
+    messages = Messages()
+    messages.add(b"PUT /v1/sys/storage/raft/snapshot HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nab")
+    assert messages.read(1000, 1).length == 5
+    assert messages.body is None
+    assert messages.waiting == 2
