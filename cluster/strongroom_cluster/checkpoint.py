@@ -11,7 +11,7 @@ import structlog
 
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.pace import Pace
+from strongroom_cluster.sync_speed import Pace
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import Snapshot
 from strongroom_storage.errors import StoreDamaged

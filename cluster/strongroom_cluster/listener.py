@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
 from strongroom_cluster.raft.certificates import Credentials, make_context
-from strongroom_cluster.raft.refusals import Refusals
+from strongroom_cluster.raft.rejections import Refusals
 
 # Each handshake costs a signature, so more at once would let unauthenticated clients saturate the event loop. The
 # per-address limit stops one host from locking out the members. The total allows all members to dial at once.

@@ -12,8 +12,8 @@ import structlog
 from strongroom_cluster.errors import JournalFull, ProposalFull, ProposalRefused, ProposalUnknown
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import Journal
-from strongroom_cluster.pace import Pace
 from strongroom_cluster.port import Leadership
+from strongroom_cluster.sync_speed import Pace
 from strongroom_storage.errors import StoreFull
 
 _log = structlog.get_logger("strongroom.log")

@@ -8,7 +8,7 @@ from typing import Final
 
 from strongroom_cluster.errors import ProposalRefused
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.group import GroupCommit
+from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.port import Leadership
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier

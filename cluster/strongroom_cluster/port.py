@@ -20,7 +20,7 @@ from strongroom_storage.backends.lmdb import LMDBBackend, Moment
 from strongroom_storage.barrier.barrier import Barrier
 
 if TYPE_CHECKING:
-    from strongroom_cluster.peering import Peering
+    from strongroom_cluster.peer_connections import Peering
 
 
 class Leadership(StrEnum):

@@ -12,7 +12,7 @@ import structlog
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
 from strongroom_cluster.errors import JournalDamaged
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.group import GroupCommit
+from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.journal import SEGMENT_BYTES, FileJournal, MemoryJournal
 from strongroom_cluster.local import LocalLog
 from strongroom_cluster.port import Leadership

@@ -8,7 +8,7 @@ from pathlib import Path
 from struct import Struct
 from typing import Final, NamedTuple
 
-from strongroom_cluster.archive.form import belongs
+from strongroom_cluster.archive.layout import belongs
 from strongroom_cluster.checkpoint import PREFIX
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.snapshot import Moment

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Protocol
 
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.write_future import Ticket
 
 # (key, flags byte | body), or (key, None) to delete. The log assigns the record's index.
 Operation = tuple[bytes, bytes | None]

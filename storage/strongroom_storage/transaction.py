@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from strongroom_storage import listing
 from strongroom_storage.backend import Seek
-from strongroom_storage.checked import Decoded
 from strongroom_storage.entry import TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX, key_bytes, value_key
 from strongroom_storage.errors import TransactionClosed, ValueTooLarge
 from strongroom_storage.overlay import Overlay, merged
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.record_cache import Decoded
+from strongroom_storage.write_future import Ticket
 
 if TYPE_CHECKING:
     from strongroom_storage.barrier.barrier import Barrier

@@ -10,7 +10,7 @@ from strongroom_cluster import checkpoint
 from strongroom_cluster.checkpoint import PREFIX, Checkpointer, checkpoints, make_checkpoint
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.pace import Pace
+from strongroom_cluster.sync_speed import Pace
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import Snapshot
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from support.full_disk import FullDisk
 
-from strongroom_cluster import local, pace
+from strongroom_cluster import local, sync_speed
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUnknown
 from strongroom_cluster.fsm import StateMachine
@@ -68,7 +68,7 @@ async def test_proposals_are_applied_in_order(tmp_path: Path) -> None:
 async def test_a_slow_disk_does_not_stop_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     journal = GatedJournal()
     log, failures = made(journal)
-    monkeypatch.setattr(pace, "MEAN_SECONDS_MAX", -1.0)
+    monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)
     await log.start()
     first = log.propose(put(b"1"))
     others = [log.propose(put(b"%d" % n)) for n in range(2, 9)]
@@ -103,7 +103,7 @@ async def test_slow_syncs_move_to_a_thread_and_back(monkeypatch: pytest.MonkeyPa
 async def test_close_waits_for_what_is_in_flight(monkeypatch: pytest.MonkeyPatch) -> None:
     journal = GatedJournal()
     log, _ = made(journal)
-    monkeypatch.setattr(pace, "MEAN_SECONDS_MAX", -1.0)
+    monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)
     await log.start()
     waiting = log.propose(put(b"1"))
     asyncio.get_running_loop().call_soon(journal.gate.set)
@@ -119,7 +119,7 @@ async def test_a_failed_sync_is_final(monkeypatch: pytest.MonkeyPatch, is_thread
     states: list[Leadership] = []
     log.watch(states.append)
     if is_threaded:
-        monkeypatch.setattr(pace, "MEAN_SECONDS_MAX", -1.0)
+        monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)
     else:
         journal.gate.set()
     await log.start()
@@ -217,7 +217,7 @@ async def test_a_disk_that_gets_full_while_it_writes_refuses_and_goes_on(
 ) -> None:
     """As file systems do that copy on write: space that was taken before is none."""
     if is_threaded:
-        monkeypatch.setattr(pace, "MEAN_SECONDS_MAX", -1.0)
+        monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)
     disk = FullDisk(monkeypatch)
     journal = FileJournal(tmp_path, create=True)
     log, failures = made(journal)

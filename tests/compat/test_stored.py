@@ -12,9 +12,9 @@ from strongroom_cluster.autopilot import AutopilotConfig
 from strongroom_node.audit.anchors import Anchor
 from strongroom_node.audit.table import Device
 from strongroom_node.core.ceremonies.bodies import UnsealBody
-from strongroom_node.ha.authority import StoredAuthority
-from strongroom_node.ha.auto_snapshots import Outcome, Schedule
+from strongroom_node.ha.cluster_ca import StoredAuthority
 from strongroom_node.ha.roster import NodeRecord
+from strongroom_node.ha.snapshots.automated import Outcome, Schedule
 from strongroom_storage.errors import FrameInvalid
 
 STORED = json.loads(Path(__file__).parents[1].joinpath("vectors/stored.json").read_text())

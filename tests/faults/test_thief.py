@@ -17,16 +17,16 @@ from support.thief import Thief
 from strongroom_cluster.command import decode_write
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import ForwardSender
-from strongroom_cluster.joining import Candidate, JoinFailed, answer, derive_join_key
+from strongroom_cluster.join import Candidate, JoinFailed, answer, derive_join_key
 from strongroom_cluster.raft.certificates import Authority, issue
-from strongroom_cluster.raft.installation import RaftFileJournal
 from strongroom_cluster.raft.messages import KIND_COMMAND
+from strongroom_cluster.raft.restore.installation import RaftFileJournal
 from strongroom_cluster.recovery import Folder
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
-from strongroom_node.ha.authority import StoredAuthority
 from strongroom_node.ha.cluster import ECHO
+from strongroom_node.ha.cluster_ca import StoredAuthority
+from strongroom_node.ha.root_key_distribution import ASKED
 from strongroom_node.ha.roster import NodeRecord
-from strongroom_node.ha.succession import ASKED
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.seals.shamir import ShamirSeal
 from strongroom_node.tokens import batch

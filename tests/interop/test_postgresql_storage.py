@@ -9,9 +9,9 @@ import pytest
 from cluster.postgresql.conftest import house  # noqa: F401
 from cluster.postgresql.test_appends import *
 from cluster.postgresql.test_database import *
-from cluster.postgresql.test_restoration import *
+from cluster.postgresql.test_restore import *
 from cluster.postgresql.test_schema import test_tables_are_made_once_by_nodes_that_start_together  # noqa: F401
-from cluster.postgresql.test_states import *
+from cluster.postgresql.test_snapshots import *
 from cluster.postgresql.test_store import *
 from deploy.test_postgresql import test_a_server_needs_no_other_rights  # noqa: F401
 from node.storages.test_postgresql import test_three_nodes_over_one_database  # noqa: F401

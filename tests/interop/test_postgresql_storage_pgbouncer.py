@@ -14,8 +14,8 @@ from cluster.postgresql.test_database import (
     test_a_format_is_in_force_once_every_node_reads_it,
     test_no_function_or_operator_of_another_user_is_called,
 )
-from cluster.postgresql.test_restoration import *  # noqa: F403
-from cluster.postgresql.test_states import *  # noqa: F403
+from cluster.postgresql.test_restore import *  # noqa: F403
+from cluster.postgresql.test_snapshots import *  # noqa: F403
 from cluster.postgresql.test_store import *  # noqa: F403
 from node.storages.test_postgresql import test_three_nodes_over_one_database
 from support.pgbouncer import PgBouncer, running_pgbouncer

@@ -7,7 +7,7 @@ import msgpack
 
 from strongroom_cluster.errors import JournalFull
 from strongroom_cluster.journal import Entry
-from strongroom_cluster.raft.mark import NOWHERE, End
+from strongroom_cluster.raft.disk.watermark import NOWHERE, End
 from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_MEMBERS, KIND_RESTORE
 from strongroom_storage.errors import StoreFull
 

@@ -1,9 +1,9 @@
-"""A node gets an empty disk, and comes back under its name as `ha/admission.py` lets it: out first, then in again."""
+"""A node gets an empty disk, and comes back under its name as `ha/join/admission.py` lets it: out first, then in again."""
 
 from typing import TYPE_CHECKING
 
 from strongroom_cluster.errors import ProposalRefused
-from strongroom_cluster.joining import JoinRefused, require_replaceable
+from strongroom_cluster.join import JoinRefused, require_replaceable
 from strongroom_cluster.raft.core import Core
 from strongroom_cluster.raft.membership import ChangeRefused
 

@@ -19,12 +19,12 @@ from sim.replacement import Replacement
 from strongroom_cluster.errors import ProposalRefused
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import use_clock
+from strongroom_cluster.raft.context import Place
 from strongroom_cluster.raft.core import Core
-from strongroom_cluster.raft.follower import Corrections
-from strongroom_cluster.raft.journal import RaftJournal
+from strongroom_cluster.raft.disk.journal import RaftJournal
 from strongroom_cluster.raft.membership import ChangeRefused, Members
-from strongroom_cluster.raft.place import Place
-from strongroom_cluster.raft.rescue import Rescue
+from strongroom_cluster.raft.replication.log_matching import Corrections
+from strongroom_cluster.raft.restore.quorum_recovery import Rescue
 from strongroom_cluster.raft.timeouts import Timings
 
 TIMINGS = Timings(tick_seconds=0.025)

@@ -10,7 +10,7 @@ from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import CommitUnknown, LogFailed, NotActive
 from strongroom_storage.log import Operation
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.write_future import Ticket
 
 ROOT_KEY = bytes(range(32))
 

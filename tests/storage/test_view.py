@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from strongroom_cluster.command import encode_write
 from strongroom_storage import codec
-from strongroom_storage.checked import CheckedCache
 from strongroom_storage.errors import CodecInvalid, InputRefused, KeyTooLong
+from strongroom_storage.record_cache import CheckedCache
 from strongroom_storage.view import StorageView
 
 

@@ -3,7 +3,7 @@
 from functools import partial
 from unittest import mock
 
-from strongroom_cluster.group import GroupCommit
+from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.mirror import MirrorLog
 from strongroom_node.core.parts import make_parts
 from strongroom_node.ha.wire import decode_request, encode_answer
@@ -12,7 +12,7 @@ from strongroom_node.http.error_response import answer_to
 from strongroom_node.http.response import of_response
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.workers import inner
+from strongroom_node.workers import pipeline
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import RootKeyInvalid
@@ -72,8 +72,8 @@ class Onlooker:
     async def start(self) -> "Onlooker":
         await self.log.read_index()
         self.barrier.unseal(self._core.parts.barrier.keys.root_key())
-        with mock.patch.object(inner, "make_parts", partial(make_parts, now=self._core.now)):
-            made = inner.make_inner(self, self._core.config, self, inner.Tally(), Buckets())
+        with mock.patch.object(pipeline, "make_parts", partial(make_parts, now=self._core.now)):
+            made = pipeline.make_inner(self, self._core.config, self, pipeline.Tally(), Buckets())
         self.traffic = made.traffic
         return self
 

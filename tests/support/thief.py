@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from strongroom_storage.barrier import frame
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring
-from strongroom_storage.barrier.succession import SUCCESSOR_KEY, open_successor
+from strongroom_storage.barrier.root_key_transfer import SUCCESSOR_KEY, open_successor
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.entry import BODY_AT, FLAGS_AT, FLAGS_BARRIER, FLAGS_ROOT, RESERVED
 from strongroom_storage.errors import FrameInvalid, RootKeyInvalid, StoreDamaged

@@ -242,9 +242,9 @@ def of_a_cluster():
     from strongroom_cluster.autopilot import AutopilotConfig
     from strongroom_node.audit.anchors import Anchor
     from strongroom_node.audit.table import Device
-    from strongroom_node.ha.authority import StoredAuthority
-    from strongroom_node.ha.auto_snapshots import Outcome, Schedule
+    from strongroom_node.ha.cluster_ca import StoredAuthority
     from strongroom_node.ha.roster import NodeRecord
+    from strongroom_node.ha.snapshots.automated import Outcome, Schedule
 
     device = Device(uuid="u", path="file/", type="file", options={"file_path": "/var/log/a"}, salt=b"s")
     records = {

@@ -5,8 +5,8 @@ import zlib
 from collections.abc import Callable
 from typing import Final
 
-from strongroom_cluster.archive import form
-from strongroom_cluster.archive.form import Contents
+from strongroom_cluster.archive import layout
+from strongroom_cluster.archive.layout import Contents
 from strongroom_cluster.archive.tar import ArchiveInvalid, TarReader
 
 _GZIP: Final = 31
@@ -25,14 +25,14 @@ class ArchiveReader:
         self._inflate = zlib.decompressobj(_GZIP)
         self._tar = TarReader(
             {
-                form.META: form.META_BYTES_MAX,
-                form.STATE: state_bytes_max,
-                form.SUMS: form.SUMS_BYTES_MAX,
-                form.SEALED: form.SUMS_BYTES_MAX,
+                layout.META: layout.META_BYTES_MAX,
+                layout.STATE: state_bytes_max,
+                layout.SUMS: layout.SUMS_BYTES_MAX,
+                layout.SEALED: layout.SUMS_BYTES_MAX,
             }
         )
-        self._files = {form.META: bytearray(), form.SUMS: bytearray(), form.SEALED: bytearray()}
-        self._digests = {form.META: hashlib.sha256(), form.STATE: hashlib.sha256()}
+        self._files = {layout.META: bytearray(), layout.SUMS: bytearray(), layout.SEALED: bytearray()}
+        self._digests = {layout.META: hashlib.sha256(), layout.STATE: hashlib.sha256()}
         self._state_bytes = 0
 
     def take(self, data: bytes) -> None:
@@ -56,7 +56,7 @@ class ArchiveReader:
             digest = self._digests.get(name)
             if digest is not None:
                 digest.update(piece)
-            if name == form.STATE:
+            if name == layout.STATE:
                 self._state_bytes += len(piece)
                 if piece:
                     self._take_state(piece)
@@ -67,9 +67,9 @@ class ArchiveReader:
         """Verify completeness and checksums, and return the contents. Raises ArchiveInvalid."""
         if not (self._inflate.eof and self._tar.is_whole):
             raise ArchiveInvalid("the snapshot is cut short")
-        sums = bytes(self._files[form.SUMS])
-        form.require_sums(sums, {name: digest.hexdigest() for name, digest in self._digests.items()})
-        meta = form.decode_meta(bytes(self._files[form.META]))
+        sums = bytes(self._files[layout.SUMS])
+        layout.require_sums(sums, {name: digest.hexdigest() for name, digest in self._digests.items()})
+        meta = layout.decode_meta(bytes(self._files[layout.META]))
         if meta["size"] != self._state_bytes:
-            raise ArchiveInvalid(f"{form.STATE} has another size than {form.META} says")
-        return Contents(meta, sums, bytes(self._files[form.SEALED]))
+            raise ArchiveInvalid(f"{layout.STATE} has another size than {layout.META} says")
+        return Contents(meta, sums, bytes(self._files[layout.SEALED]))

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from struct import Struct
 from typing import Final
 
-from strongroom_cluster.archive import form, tar
-from strongroom_cluster.archive.form import Count, Facts, SumsSeal
+from strongroom_cluster.archive import layout, tar
+from strongroom_cluster.archive.layout import Count, Facts, SumsSeal
 from strongroom_cluster.raft.membership import Members
 from strongroom_cluster.raft.snapshot import Meter, Moment, stream
 from strongroom_storage.entry import RESERVED
@@ -102,22 +102,22 @@ class Archive:
         counts[name] = Count(known.records + records, known.size + size)
 
     def _records(self) -> Iterator[tuple[bytes, bytes]]:
-        return (item for item in self._moment.items() if item[0] >= _FIRST or form.belongs(item[0]))
+        return (item for item in self._moment.items() if item[0] >= _FIRST or layout.belongs(item[0]))
 
     def _parts(self) -> Iterator[bytes]:
         """Yield the uncompressed tar in chunks."""
         facts = self._facts
-        meta = form.encode_meta(facts, self._members, self._position, self.state_bytes, self._counts)
-        yield from self._file(form.META, meta)
+        meta = layout.encode_meta(facts, self._members, self._position, self.state_bytes, self._counts)
+        yield from self._file(layout.META, meta)
         digest = hashlib.sha256()
-        yield tar.header(form.STATE, self.state_bytes, facts.created_seconds)
+        yield tar.header(layout.STATE, self.state_bytes, facts.created_seconds)
         for part in stream(self._records(), *self._position):
             digest.update(part)
             yield part
         yield tar.padding(self.state_bytes)
-        sums = form.encode_sums({form.META: hashlib.sha256(meta).hexdigest(), form.STATE: digest.hexdigest()})
-        yield from self._file(form.SUMS, sums)
-        yield from self._file(form.SEALED, self._seal.seal(sums))
+        sums = layout.encode_sums({layout.META: hashlib.sha256(meta).hexdigest(), layout.STATE: digest.hexdigest()})
+        yield from self._file(layout.SUMS, sums)
+        yield from self._file(layout.SEALED, self._seal.seal(sums))
         yield tar.END
 
     def _file(self, name: str, content: bytes) -> Iterator[bytes]:

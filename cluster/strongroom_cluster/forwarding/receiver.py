@@ -23,7 +23,7 @@ from strongroom_cluster.forwarding.frames import (
 from strongroom_cluster.forwarding.link import Link
 from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused, ForwardUnknown, Handler
 from strongroom_cluster.raft.certificates import FAREWELL_SECONDS, Credentials
-from strongroom_cluster.raft.refusals import Refusals
+from strongroom_cluster.raft.rejections import Refusals
 
 _log = structlog.get_logger("strongroom.forwarding")
 

@@ -24,7 +24,7 @@ from strongroom_cluster.forwarding.frames import (
 from strongroom_cluster.forwarding.link import PROTOCOLS, Link
 from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, ForwardUnknown
 from strongroom_cluster.raft.certificates import CertificateInvalid, Credentials, make_context
-from strongroom_cluster.raft.refusals import Refusals
+from strongroom_cluster.raft.rejections import Refusals
 
 CONNECT_SECONDS_MAX: Final = 1.0
 FLIGHT_MAX: Final = 512

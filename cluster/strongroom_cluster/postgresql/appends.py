@@ -5,11 +5,11 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUndecided
-from strongroom_cluster.postgresql.copy import COMMAND, Copy
-from strongroom_cluster.postgresql.lead import Lead
-from strongroom_cluster.postgresql.pausing import pause
+from strongroom_cluster.postgresql.leadership import Lead
+from strongroom_cluster.postgresql.local_copy import COMMAND, Copy
 from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused
-from strongroom_cluster.postgresql.states import Stored
+from strongroom_cluster.postgresql.sleep import pause
+from strongroom_cluster.postgresql.snapshots import Stored
 from strongroom_cluster.stats import Ring
 
 RENEW_SECONDS: Final = 1.0

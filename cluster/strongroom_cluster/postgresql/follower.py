@@ -6,11 +6,11 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.postgresql.copy import Copy
 from strongroom_cluster.postgresql.database import Database
 from strongroom_cluster.postgresql.decision import Sight
-from strongroom_cluster.postgresql.pausing import pause
+from strongroom_cluster.postgresql.local_copy import Copy
 from strongroom_cluster.postgresql.session import Session
+from strongroom_cluster.postgresql.sleep import pause
 
 _log = structlog.get_logger("strongroom.postgresql")
 

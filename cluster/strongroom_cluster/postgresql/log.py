@@ -10,16 +10,16 @@ import structlog
 from strongroom_cluster.errors import ProposalRefused, ProposalUndecided
 from strongroom_cluster.port import Leadership
 from strongroom_cluster.postgresql.appends import Appends
-from strongroom_cluster.postgresql.cleaning import Cleaning
-from strongroom_cluster.postgresql.copy import NOTHING, Copy
+from strongroom_cluster.postgresql.compaction import Cleaning
 from strongroom_cluster.postgresql.database import RETRY_SECONDS, Database
 from strongroom_cluster.postgresql.decision import LEASE_SECONDS, Sight, is_free
 from strongroom_cluster.postgresql.follower import Follower, answer
-from strongroom_cluster.postgresql.lead import Lead
+from strongroom_cluster.postgresql.leadership import Lead
+from strongroom_cluster.postgresql.local_copy import NOTHING, Copy
 from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused, Session
-from strongroom_cluster.postgresql.states import Stored
+from strongroom_cluster.postgresql.snapshots import Stored
 from strongroom_cluster.raft.membership import Members
-from strongroom_cluster.raft.watching import Watchers
+from strongroom_cluster.raft.notifications import Watchers
 from strongroom_cluster.stats import Ring
 from strongroom_storage.errors import StoreFull
 

@@ -8,19 +8,19 @@ from pathlib import Path
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, Handler, refuse
-from strongroom_cluster.group import GroupCommit
-from strongroom_cluster.peering import Peering
+from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.peer_connections import Peering
 from strongroom_cluster.port import Leadership
 from strongroom_cluster.postgresql.address import Address
-from strongroom_cluster.postgresql.cleaning import LOG_BYTES_MIN, TRAILING_ENTRIES, Cleaning
-from strongroom_cluster.postgresql.copy import Copy, open_backend
+from strongroom_cluster.postgresql.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, Cleaning
 from strongroom_cluster.postgresql.database import CopyForeign, Database
-from strongroom_cluster.postgresql.lead import Lead
+from strongroom_cluster.postgresql.leadership import Lead
+from strongroom_cluster.postgresql.local_copy import Copy, open_backend
 from strongroom_cluster.postgresql.log import PostgresqlLog
-from strongroom_cluster.postgresql.restoration import Restoration
+from strongroom_cluster.postgresql.restore import Restoration
 from strongroom_cluster.postgresql.schema import statements
 from strongroom_cluster.postgresql.session import Session
-from strongroom_cluster.postgresql.states import States
+from strongroom_cluster.postgresql.snapshots import States
 from strongroom_cluster.raft.certificates import Credentials
 from strongroom_cluster.recovery import Folder
 from strongroom_cluster.store import Files

@@ -6,11 +6,11 @@ from typing import Final
 from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.formats import NEWEST
 from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.disk.space import Outlook, look
 from strongroom_cluster.raft.events import Event
 from strongroom_cluster.raft.membership import Members, common_format, decode_members
-from strongroom_cluster.raft.place import Place
-from strongroom_cluster.raft.progress import Progress
-from strongroom_cluster.raft.space import Outlook, look
+from strongroom_cluster.raft.replication.progress import Progress
 from strongroom_cluster.raft.syncobj import Library
 
 # A sentinel that no log contains, so that the next configuration is always adopted.

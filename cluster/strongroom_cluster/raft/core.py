@@ -10,25 +10,25 @@ from typing import assert_never
 from strongroom_cluster.errors import ProposalFull, ProposalRefused
 from strongroom_cluster.formats import OLDEST
 from strongroom_cluster.raft import messages as wire
-from strongroom_cluster.raft.catchup import Catchup
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.disks import Disks
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.disk.journal import Write
+from strongroom_cluster.raft.disk.monitor import Disks
+from strongroom_cluster.raft.disk.space import Part, Room
 from strongroom_cluster.raft.elections import Elections
 from strongroom_cluster.raft.entries import Entries
 from strongroom_cluster.raft.events import Event
-from strongroom_cluster.raft.failing import FailStop
-from strongroom_cluster.raft.follower import OwedAck
-from strongroom_cluster.raft.following import Following
-from strongroom_cluster.raft.handover import Handover
-from strongroom_cluster.raft.journal import Write
+from strongroom_cluster.raft.fail_stop import FailStop
+from strongroom_cluster.raft.leadership_transfer import Handover
 from strongroom_cluster.raft.membership import Members, encode_members, require_single_change
-from strongroom_cluster.raft.place import Place
-from strongroom_cluster.raft.reading import ReadIndexes
-from strongroom_cluster.raft.reads import Answer, FollowerReads
-from strongroom_cluster.raft.replication import Followers
-from strongroom_cluster.raft.restoration import Restoration, Settled
-from strongroom_cluster.raft.space import Part, Room
+from strongroom_cluster.raft.read_index.protocol import ReadIndexes
+from strongroom_cluster.raft.read_index.queues import Answer, FollowerReads
+from strongroom_cluster.raft.replication.follower import Following
+from strongroom_cluster.raft.replication.leader import Followers
+from strongroom_cluster.raft.replication.log_matching import OwedAck
+from strongroom_cluster.raft.restore.catchup import Catchup
+from strongroom_cluster.raft.restore.coordinator import Restoration, Settled
 from strongroom_cluster.raft.syncobj import Library
 
 

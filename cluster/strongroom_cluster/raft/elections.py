@@ -11,11 +11,11 @@ from strongroom_cluster.errors import JournalFull
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import Configuration
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.disk.space import RETRY_SECONDS
 from strongroom_cluster.raft.events import Event
-from strongroom_cluster.raft.follower import OwedAck
-from strongroom_cluster.raft.handover import Handover
-from strongroom_cluster.raft.place import Place
-from strongroom_cluster.raft.space import RETRY_SECONDS
+from strongroom_cluster.raft.leadership_transfer import Handover
+from strongroom_cluster.raft.replication.log_matching import OwedAck
 from strongroom_cluster.raft.syncobj import Library
 
 _NEVER: Final = float("inf")

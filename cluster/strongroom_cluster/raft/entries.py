@@ -7,12 +7,12 @@ from typing import Final, NamedTuple
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.disks import Disks
-from strongroom_cluster.raft.place import Place
-from strongroom_cluster.raft.reads import FollowerReads
-from strongroom_cluster.raft.replication import Followers
-from strongroom_cluster.raft.restoration import Restoration, Settled
-from strongroom_cluster.raft.space import Part
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.disk.monitor import Disks
+from strongroom_cluster.raft.disk.space import Part
+from strongroom_cluster.raft.read_index.queues import FollowerReads
+from strongroom_cluster.raft.replication.leader import Followers
+from strongroom_cluster.raft.restore.coordinator import Restoration, Settled
 from strongroom_cluster.raft.syncobj import Library
 from strongroom_storage.errors import StoreFull
 

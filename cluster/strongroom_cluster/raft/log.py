@@ -10,15 +10,15 @@ from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.errors import ProposalRefused, ProposalUndecided, ProposalUnknown
 from strongroom_cluster.port import Leadership
 from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.context import Place
 from strongroom_cluster.raft.core import Core
-from strongroom_cluster.raft.flight import Flight, settle
+from strongroom_cluster.raft.disk.space import RETRY_SECONDS
+from strongroom_cluster.raft.disk.writer import JournalWriter
 from strongroom_cluster.raft.membership import Members
 from strongroom_cluster.raft.messages import Message
-from strongroom_cluster.raft.place import Place
-from strongroom_cluster.raft.questions import ReadQuestions
-from strongroom_cluster.raft.space import RETRY_SECONDS
-from strongroom_cluster.raft.watching import Watchers
-from strongroom_cluster.raft.writing import JournalWriter
+from strongroom_cluster.raft.notifications import Watchers
+from strongroom_cluster.raft.proposals import Flight, settle
+from strongroom_cluster.raft.read_index.batcher import ReadQuestions
 from strongroom_cluster.traces import SIGNING
 
 _log = structlog.get_logger("strongroom.raft")

@@ -16,27 +16,27 @@ from strongroom_cluster.errors import JournalDamaged, JournalFull
 from strongroom_cluster.formats import NEWEST
 from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, ForwardUnknown, Handler, refuse
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.group import GroupCommit
-from strongroom_cluster.peering import Peering
+from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.peer_connections import Peering
 from strongroom_cluster.port import Leadership
-from strongroom_cluster.raft.ballot import BALLOT_FILE, FileBallot
 from strongroom_cluster.raft.certificates import Credentials
-from strongroom_cluster.raft.installation import (
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.disk.ballot import BALLOT_FILE, FileBallot
+from strongroom_cluster.raft.disk.commit_index import load_known, save_known
+from strongroom_cluster.raft.disk.journal import TRAILING_ENTRIES, LogDiverged, RaftJournal
+from strongroom_cluster.raft.disk.space import Space, fitting_reserve, shortage
+from strongroom_cluster.raft.disk.watermark import NAME as MARK
+from strongroom_cluster.raft.disk.watermark import NOWHERE, FileMark
+from strongroom_cluster.raft.log import RaftLog
+from strongroom_cluster.raft.membership import MEMBERS_KEY, Members, MembersInvalid, decode_members
+from strongroom_cluster.raft.restore.installation import (
     FileSnapshots,
     RaftFileJournal,
     finish_installation,
 )
-from strongroom_cluster.raft.journal import TRAILING_ENTRIES, LogDiverged, RaftJournal
-from strongroom_cluster.raft.known import load_known, save_known
-from strongroom_cluster.raft.log import RaftLog
-from strongroom_cluster.raft.machine import RaftMachine
-from strongroom_cluster.raft.mark import NAME as MARK
-from strongroom_cluster.raft.mark import NOWHERE, FileMark
-from strongroom_cluster.raft.membership import MEMBERS_KEY, Members, MembersInvalid, decode_members
-from strongroom_cluster.raft.place import Place
-from strongroom_cluster.raft.rescue import RescueRefused, begin_rescue, end_rescue, load_rescue
-from strongroom_cluster.raft.space import Space, fitting_reserve, shortage
-from strongroom_cluster.raft.staging import FileStages, finish_restoration
+from strongroom_cluster.raft.restore.quorum_recovery import RescueRefused, begin_rescue, end_rescue, load_rescue
+from strongroom_cluster.raft.restore.staging import FileStages, finish_restoration
+from strongroom_cluster.raft.state_machine import RaftMachine
 from strongroom_cluster.raft.stats import Stats
 from strongroom_cluster.raft.timeouts import Timings
 from strongroom_cluster.raft.transport import MtlsTransport

@@ -18,7 +18,7 @@ from pysyncobj.version import VERSION
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.place import Duties, Place
+from strongroom_cluster.raft.context import Duties, Place
 
 VERSION_WANTED: Final = "0.3.17"
 

@@ -29,7 +29,7 @@ from strongroom_cluster.raft.messages import (
     encode,
     encode_oldest,
 )
-from strongroom_cluster.raft.refusals import Refusals
+from strongroom_cluster.raft.rejections import Refusals
 from strongroom_cluster.raft.stats import Traffic
 from strongroom_cluster.raft.timeouts import Timings
 

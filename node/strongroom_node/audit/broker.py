@@ -22,7 +22,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_storage.errors import BarrierSealed, NotActive, StorageError
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.write_future import Ticket
 
 _log = structlog.get_logger("audit")
 

@@ -9,10 +9,10 @@ from typing import Final, Protocol
 
 import structlog
 
-from strongroom_cluster.pace import Pace
 from strongroom_cluster.stats import Ring
+from strongroom_cluster.sync_speed import Pace
 from strongroom_node.audit.spool import Chained, Spool
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.write_future import Ticket
 
 _log = structlog.get_logger("audit")
 

@@ -8,7 +8,7 @@ import struct
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from strongroom_cluster.ports import read_port
+from strongroom_cluster.tcp_ports import read_port
 
 API_PORT: Final = 8200
 

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from strongroom_node.config import availability, values
 from strongroom_node.config.addresses import AddressInvalid, expand_template
-from strongroom_node.config.copy_folder import with_copy_folder
 from strongroom_node.config.decode import decode, stanzas
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.listener import ListenerConfig, decode_listener
+from strongroom_node.config.local_copy import with_copy_folder
 from strongroom_node.config.notices import notices_of
 from strongroom_node.config.registration import decode_registration
 from strongroom_node.config.report import ConfigInvalid, Notice, Place, Report

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from strongroom_node.ha.autopilot import UPDATE_SECONDS
-from strongroom_node.ha.targets import JoinTarget
+from strongroom_node.ha.join.targets import JoinTarget
 
 SYSTEM_TTL_SECONDS: Final = 768 * 3600.0
 """32 days: Vault's default for default_lease_ttl and max_lease_ttl."""

@@ -26,7 +26,7 @@ from strongroom_node.core.parts import make_parts
 from strongroom_node.core.periodic import Periodic
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.settings import Settings
-from strongroom_node.ha.activity import Activity
+from strongroom_node.ha.active_duties import Activity
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import Sealed

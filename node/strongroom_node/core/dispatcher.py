@@ -6,9 +6,9 @@ from typing import Any
 
 import structlog
 
-from strongroom_cluster.changes import CURRENT, Changes
 from strongroom_cluster.forwarding.outcome import ForwardRefused
 from strongroom_cluster.port import OrderedLog
+from strongroom_cluster.write_tracker import CURRENT, Changes
 from strongroom_node.core.parts import Parts
 from strongroom_node.ha.gateway import Gateway, Run
 from strongroom_node.sdk.errors import NotFound, RequestError

@@ -6,7 +6,7 @@ from strongroom_node.audit.manager import Auditing
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import Keeper, NodeFacts
 from strongroom_node.core.parts import Parts
-from strongroom_node.ha.snapshots import Origin
+from strongroom_node.ha.snapshots.stream import Origin
 
 
 def facts(parts: Parts, *, is_removed: bool = False) -> NodeFacts:

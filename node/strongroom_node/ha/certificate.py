@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from strongroom_cluster.raft.certificates import Credentials, renewal_due
-from strongroom_node.ha.authority import AuthorityStore
+from strongroom_node.ha.cluster_ca import AuthorityStore
 
 
 class NodeCertificate:

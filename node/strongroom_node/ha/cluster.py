@@ -10,23 +10,23 @@ import structlog
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.changes import note_act
 from strongroom_cluster.formats import OLDEST
 from strongroom_cluster.forwarding.outcome import Answer, Forwarded
 from strongroom_cluster.raft.store import RaftStore
-from strongroom_node.ha.admission import Admission, SealFacts
-from strongroom_node.ha.authority import AuthorityStore
-from strongroom_node.ha.auto_snapshots import AutoSnapshots, Observer
+from strongroom_cluster.write_tracker import note_act
+from strongroom_node.ha.address_change import ADDRESS, has_left, holder_of, shared_addresses
 from strongroom_node.ha.autopilot import Autopilot
 from strongroom_node.ha.certificate import NodeCertificate
+from strongroom_node.ha.cluster_ca import AuthorityStore
 from strongroom_node.ha.gateway import KIND, REQUEST, Gateway, Run
+from strongroom_node.ha.join.admission import Admission, SealFacts
 from strongroom_node.ha.members import Membership
-from strongroom_node.ha.moving import ADDRESS, has_left, holder_of, shared_addresses
-from strongroom_node.ha.restorer import RaftTarget, Restorer
+from strongroom_node.ha.root_key_distribution import ROOT_KEYS, Succession
 from strongroom_node.ha.roster import NodeRecord, Roster, decode_echo, own_record, shown, shown_leader
-from strongroom_node.ha.snapshot_folder import AllowedFolders
-from strongroom_node.ha.snapshots import Origin, Snapshots
-from strongroom_node.ha.succession import ROOT_KEYS, Succession
+from strongroom_node.ha.snapshots.automated import AutoSnapshots, Observer
+from strongroom_node.ha.snapshots.directory import AllowedFolders
+from strongroom_node.ha.snapshots.restorer import RaftTarget, Restorer
+from strongroom_node.ha.snapshots.stream import Origin, Snapshots
 from strongroom_node.ha.wire import WireInvalid, as_ceremony
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.path import Where

@@ -10,6 +10,7 @@ from msgspec import DecodeError, msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.port import ClusterStore
+from strongroom_node.ha.address_change import ADDRESS
 from strongroom_node.ha.drill_record import (
     MOUNT_PATH,
     WARMUP_SECONDS,
@@ -21,9 +22,8 @@ from strongroom_node.ha.drill_record import (
     format_nodes,
 )
 from strongroom_node.ha.gateway import KIND, Gateway
-from strongroom_node.ha.moving import ADDRESS
-from strongroom_node.ha.restorer import Restorer
 from strongroom_node.ha.roster import Roster
+from strongroom_node.ha.snapshots.restorer import Restorer
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.running import BackgroundTasks

@@ -10,12 +10,12 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from strongroom_cluster.changes import CURRENT, Changes
 from strongroom_cluster.errors import ProposalRefused
 from strongroom_cluster.forwarding.outcome import Answer as Reply
 from strongroom_cluster.forwarding.outcome import ForwardRefused, ForwardUnknown
 from strongroom_cluster.traces import Traces
-from strongroom_node.ha.freshness import Wanted, wanted_index
+from strongroom_cluster.write_tracker import CURRENT, Changes
+from strongroom_node.ha.index_header import Wanted, wanted_index
 from strongroom_node.ha.log import Log
 from strongroom_node.ha.wire import WireInvalid, decode_answer, encode_request
 from strongroom_node.sdk.errors import BadRequest, PreconditionFailed, RedirectToActive, RequestError, Unavailable

@@ -6,10 +6,10 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.changes import note_act
 from strongroom_cluster.errors import ProposalRefused, ProposalUnknown
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.raft.membership import ChangeRefused, Members
+from strongroom_cluster.write_tracker import note_act
 from strongroom_node.ha.roster import Roster
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.errors import CommitUnknown, NotActive

@@ -5,9 +5,9 @@ from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.core.parts import Parts
-from strongroom_node.ha.freshness import HEADER as INDEX_HEADER
-from strongroom_node.ha.freshness import write_index
 from strongroom_node.ha.gateway import Run
+from strongroom_node.ha.index_header import HEADER as INDEX_HEADER
+from strongroom_node.ha.index_header import write_index
 from strongroom_node.http import local
 from strongroom_node.http.cors import Decision, decide
 from strongroom_node.http.decode import read_path, read_request

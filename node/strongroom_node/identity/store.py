@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 import structlog
 
-from strongroom_cluster.changes import stand
+from strongroom_cluster.write_tracker import stand
 from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group

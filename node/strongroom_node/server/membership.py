@@ -5,16 +5,16 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.joining import JoinRefused, require_address, require_node_id
-from strongroom_cluster.raft.ballot import BALLOT_FILE
-from strongroom_cluster.raft.rescue import find_peers
+from strongroom_cluster.join import JoinRefused, require_address, require_node_id
+from strongroom_cluster.raft.disk.ballot import BALLOT_FILE
+from strongroom_cluster.raft.restore.quorum_recovery import find_peers
 from strongroom_cluster.raft.store import RaftSettings
 from strongroom_cluster.raft.timeouts import Timings
 from strongroom_node.config.addresses import API_PORT, split_address
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import RaftConfig
-from strongroom_node.ha.targets import JoinTarget
+from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_of
 from strongroom_storage.crypto.entropy import random_uuid

@@ -29,7 +29,7 @@ from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.server import hardening
 from strongroom_node.server.certificates import Renewal, keep_first
-from strongroom_node.server.cores import spare_cores
+from strongroom_node.server.cpu_count import spare_cores
 from strongroom_node.server.listeners import certificate_readings, log_unusable_certificates, settings_of
 from strongroom_node.server.plan import (
     WILDCARDS,
@@ -44,16 +44,16 @@ from strongroom_node.server.preflight import check_cluster_prerequisites
 from strongroom_node.server.seals import SealReloader, make_seals
 from strongroom_node.storages.registry import Surroundings, find_storage
 from strongroom_node.telemetry.audit import watch_audit
-from strongroom_node.telemetry.following import Following
 from strongroom_node.telemetry.log import Log
 from strongroom_node.telemetry.log_format import FORMATS
 from strongroom_node.telemetry.metrics import Metrics, own_hostname
+from strongroom_node.telemetry.monitor import Following
 from strongroom_node.telemetry.runtime import Runtime
 from strongroom_node.telemetry.series import WatchedCounter
 from strongroom_node.telemetry.usage import Usage, cheap_readings
-from strongroom_node.workers.answers import Answers
-from strongroom_node.workers.board import Board
+from strongroom_node.workers.handlers import Answers
 from strongroom_node.workers.pool import Pool
+from strongroom_node.workers.shared_memory import Board
 
 DRAIN_SECONDS: Final = 5.0
 """How long in-flight requests may take during a graceful shutdown."""

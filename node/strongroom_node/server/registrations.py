@@ -8,7 +8,7 @@ import structlog
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.core import Core
-from strongroom_node.registration.publishing import Publishing
+from strongroom_node.registration.publisher import Publishing
 from strongroom_node.registration.registry import Place, State, make_registration
 
 _log = structlog.get_logger("server")

@@ -6,7 +6,7 @@ import structlog
 
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.core.ceremonies import Keeper
-from strongroom_node.seals.counted import CountedSeal
+from strongroom_node.seals.metered import CountedSeal
 from strongroom_node.seals.registry import make_seal
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid

@@ -11,11 +11,11 @@ from urllib.parse import urlsplit
 import structlog
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.joining import JoinRefused, require_address, require_node_id
+from strongroom_cluster.join import JoinRefused, require_address, require_node_id
 from strongroom_cluster.postgresql.address import read_address
 from strongroom_cluster.postgresql.store import PostgresqlSettings, open_postgresql_store
 from strongroom_node.config.addresses import split_address
-from strongroom_node.config.copy_folder import claim_folder
+from strongroom_node.config.local_copy import claim_folder
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.cluster.postgresql import PostgresqlSide

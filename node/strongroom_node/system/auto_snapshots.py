@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.ha.auto_snapshots import AutoSnapshots, next_start
+from strongroom_node.ha.snapshots.automated import AutoSnapshots, next_start
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import ByteSize, Duration, Int, Text
 from strongroom_node.sdk.path import Path, Where

@@ -11,7 +11,7 @@ from strongroom_node.sdk.fields import Int
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
-from strongroom_node.telemetry import samples
+from strongroom_node.telemetry import profilers
 from strongroom_node.telemetry.pprof import Profile, as_pprof, as_text
 
 if TYPE_CHECKING:
@@ -26,15 +26,15 @@ _sampling = asyncio.Lock()
 
 
 async def _profile_tasks(_request: Request) -> Profile:
-    return samples.running_stacks()
+    return profilers.running_stacks()
 
 
 async def _profile_threads(_request: Request) -> Profile:
-    return samples.thread_stacks()
+    return profilers.thread_stacks()
 
 
 async def _profile_heap(_request: Request) -> Profile:
-    return await asyncio.to_thread(samples.objects)
+    return await asyncio.to_thread(profilers.objects)
 
 
 async def _profile_cpu(request: Request) -> Profile:
@@ -46,7 +46,7 @@ async def _profile_cpu(request: Request) -> Profile:
     is_over = threading.Event()
     async with _sampling:
         try:
-            return await asyncio.to_thread(samples.processor_use, seconds, is_over)
+            return await asyncio.to_thread(profilers.processor_use, seconds, is_over)
         finally:
             is_over.set()  # stop sampling if the request is canceled or the node shuts down
 

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from strongroom_cluster.formats import OLDEST
-from strongroom_cluster.joining import Candidate
+from strongroom_cluster.join import Candidate
 from strongroom_node.ha.cluster import Cluster
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath

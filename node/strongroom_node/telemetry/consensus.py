@@ -5,8 +5,8 @@ from typing import Final
 
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.stats import Ring
-from strongroom_node.ha.auto_snapshots import AutoSnapshots
 from strongroom_node.ha.cluster import Cluster
+from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.telemetry.metrics import Metrics, Reading
 from strongroom_node.telemetry.series import Labels, WatchedCounter, WatchedSummary
 

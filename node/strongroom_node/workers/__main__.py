@@ -21,8 +21,8 @@ def main(own: int, requests: int, board: int, version: str) -> None:
 
     from strongroom_node.core.bootstrap import PRODUCT_VERSION  # noqa: PLC0415
     from strongroom_node.server import hardening  # noqa: PLC0415
-    from strongroom_node.workers.board import Board  # noqa: PLC0415
     from strongroom_node.workers.service import Service  # noqa: PLC0415
+    from strongroom_node.workers.shared_memory import Board  # noqa: PLC0415
 
     if version != PRODUCT_VERSION:
         # The package was upgraded while the node runs, so the shared memory layout may differ.

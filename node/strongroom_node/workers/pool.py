@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from strongroom_node.http.server.acceptor import Peer
-from strongroom_node.workers.answers import Answers
-from strongroom_node.workers.board import Board
+from strongroom_node.workers.handlers import Answers
 from strongroom_node.workers.messages import REPORT_SECONDS, connection
 from strongroom_node.workers.process import Process
+from strongroom_node.workers.shared_memory import Board
 from strongroom_storage.backends.lmdb import LMDBBackend
 
 if TYPE_CHECKING:

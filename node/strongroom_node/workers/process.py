@@ -14,10 +14,10 @@ from strongroom_cluster.errors import ProposalRefused
 from strongroom_cluster.forwarding.link import INSIDE
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.port import OrderedLog
-from strongroom_cluster.raft.refusals import Refusals
+from strongroom_cluster.raft.rejections import Refusals
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
-from strongroom_node.workers.answers import Answers
 from strongroom_node.workers.channel import Channel, pair
+from strongroom_node.workers.handlers import Answers
 from strongroom_node.workers.messages import ERA, LEAVE, NEWS, QUESTION, READY, SEAL
 
 SEAL_SECONDS_MAX: Final = 1.0

@@ -19,9 +19,8 @@ from strongroom_node.http.server.acceptor import Peer
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.server import hardening, tuning
-from strongroom_node.workers.board import Board
 from strongroom_node.workers.channel import Channel
-from strongroom_node.workers.inner import Inner, InnerResponder, Tally, make_inner
+from strongroom_node.workers.log import SentLog
 from strongroom_node.workers.messages import (
     ERA,
     LEAVE,
@@ -40,8 +39,9 @@ from strongroom_node.workers.messages import (
     listener_of,
     read_connection,
 )
-from strongroom_node.workers.questions import Questions
-from strongroom_node.workers.sent_log import SentLog
+from strongroom_node.workers.pipeline import Inner, InnerResponder, Tally, make_inner
+from strongroom_node.workers.read_index import Questions
+from strongroom_node.workers.shared_memory import Board
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import RootKeyInvalid, StorageError
 

@@ -10,13 +10,13 @@ from strongroom_storage.barrier import frame
 from strongroom_storage.barrier.keys import BEHIND, Keys
 from strongroom_storage.barrier.plain import plain_operations
 from strongroom_storage.barrier.stored_keyring import StoredKeyring
-from strongroom_storage.checked import CheckedCache, Decoded
 from strongroom_storage.entry import BODY_AT, FLAGS_AT, FLAGS_BARRIER, FLAGS_PLAIN, GENERATION_PREFIX, INDEX, plain_key
 from strongroom_storage.errors import BarrierSealed, FrameInvalid, KeyTermUnknown, LogBusy, NotActive
 from strongroom_storage.log import Operation, WriteLog
 from strongroom_storage.overlay import Overlay
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.record_cache import CheckedCache, Decoded
 from strongroom_storage.view import StorageView
+from strongroom_storage.write_future import Ticket
 
 _KEYS_CLASS: Final = "keys"
 _FRAMED_AT: Final = BODY_AT + frame.HEADER.size

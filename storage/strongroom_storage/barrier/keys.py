@@ -8,7 +8,7 @@ from typing import Final
 from strongroom_storage.backend import Backend
 from strongroom_storage.barrier import frame
 from strongroom_storage.barrier.keyring import Keyring
-from strongroom_storage.barrier.succession import SUCCESSOR_KEY, Heirs, open_successor, seal_successor
+from strongroom_storage.barrier.root_key_transfer import SUCCESSOR_KEY, Heirs, open_successor, seal_successor
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.entry import BODY_AT, FLAGS_AT, FLAGS_BARRIER, FLAGS_ROOT, KEYRING_KEY

@@ -10,7 +10,7 @@ from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm, RotationConfig
 from strongroom_storage.barrier.keys import Keys, record_start
 from strongroom_storage.barrier.plain import plain_operations
-from strongroom_storage.barrier.succession import HANDED_OVER, SUCCESSOR_KEY, successor_record
+from strongroom_storage.barrier.root_key_transfer import HANDED_OVER, SUCCESSOR_KEY, successor_record
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import FLAGS_ROOT, KEYRING_KEY, value_key

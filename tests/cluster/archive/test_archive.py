@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongroom_cluster.archive import form, reader, tar
-from strongroom_cluster.archive.form import Facts
+from strongroom_cluster.archive import layout, reader, tar
+from strongroom_cluster.archive.layout import Facts
 from strongroom_cluster.archive.reader import ArchiveReader
 from strongroom_cluster.archive.tar import ArchiveInvalid, TarReader
 from strongroom_cluster.archive.writer import Archive
@@ -36,7 +36,7 @@ def backend(records=RECORDS):
 
 
 def write(records=RECORDS, root_key=ROOT_KEY):
-    archive = Archive(backend(records).moment(), (77, 5), MEMBERS, FACTS, form.SumsSeal(root_key))
+    archive = Archive(backend(records).moment(), (77, 5), MEMBERS, FACTS, layout.SumsSeal(root_key))
     return b"".join(archive.pieces())
 
 
@@ -76,7 +76,7 @@ def test_what_was_written_is_read(step):
     assert parser.is_whole
     assert (parser.index, parser.term) == (contents.index, contents.term) == (77, 5)
     assert found == {**RECORDS, b"\x00generation/policy": RESERVED[b"\x00generation/policy"]}
-    assert form.is_sealed_by(ROOT_KEY, contents.sums, contents.sealed)
+    assert layout.is_sealed_by(ROOT_KEY, contents.sums, contents.sealed)
 
 
 def test_other_tools_read_it_too():
@@ -98,7 +98,7 @@ def test_repacked_by_other_tools_it_is_still_the_same():
     for order in (sorted(found), sorted(found, reverse=True)):
         contents, state = read(packed(*((name, found[name]) for name in order)))
         assert state == found["state.bin"]
-        assert form.is_sealed_by(ROOT_KEY, contents.sums, contents.sealed)
+        assert layout.is_sealed_by(ROOT_KEY, contents.sums, contents.sealed)
 
 
 def test_an_empty_store_is_an_archive():
@@ -112,7 +112,7 @@ def test_a_long_measure_gives_signs_of_life(monkeypatch):
 
     monkeypatch.setattr(writer, "_MEASURED_BYTES", 100)
     monkeypatch.setattr(snapshot, "BLOCK_BYTES", 200)
-    pieces = list(Archive(backend().moment(), (77, 5), MEMBERS, FACTS, form.SumsSeal(ROOT_KEY)).pieces())
+    pieces = list(Archive(backend().moment(), (77, 5), MEMBERS, FACTS, layout.SumsSeal(ROOT_KEY)).pieces())
     assert sum(piece == writer._NOTHING for piece in pieces) > 50
     assert sorted(Parser().take(files(b"".join(pieces))["state.bin"]))[1:] == sorted(RECORDS.items())
     assert read(b"".join(pieces))[0].index == 77
@@ -199,19 +199,19 @@ def test_wrong_sums_are_refused():
         sums.splitlines(keepends=True)[0], sums.upper(), sums.replace(b"  ", b" "), sums + b"\xff",
     ):  # fmt: skip
         with pytest.raises(ArchiveInvalid, match="SHA256SUMS"):
-            read(packed((form.META, meta), (form.STATE, state), (form.SUMS, wrong), (form.SEALED, sealed)))
+            read(packed((layout.META, meta), (layout.STATE, state), (layout.SUMS, wrong), (layout.SEALED, sealed)))
 
 
 def test_a_seal_is_of_one_key_and_of_these_sums():
-    sums, sealed = b"sums", form.SumsSeal(ROOT_KEY).seal(b"sums")
-    assert form.is_sealed_by(ROOT_KEY, sums, sealed)
-    assert form.SumsSeal(ROOT_KEY).seal(sums) != sealed
-    assert not form.is_sealed_by(ROOT_KEY[::-1], sums, sealed)
-    assert not form.is_sealed_by(ROOT_KEY, b"Sums", sealed)
+    sums, sealed = b"sums", layout.SumsSeal(ROOT_KEY).seal(b"sums")
+    assert layout.is_sealed_by(ROOT_KEY, sums, sealed)
+    assert layout.SumsSeal(ROOT_KEY).seal(sums) != sealed
+    assert not layout.is_sealed_by(ROOT_KEY[::-1], sums, sealed)
+    assert not layout.is_sealed_by(ROOT_KEY, b"Sums", sealed)
     for at in range(len(sealed)):
-        assert not form.is_sealed_by(ROOT_KEY, sums, sealed[:at] + bytes([sealed[at] ^ 1]) + sealed[at + 1 :])
-        assert not form.is_sealed_by(ROOT_KEY, sums, sealed[:at])
-    assert not form.is_sealed_by(ROOT_KEY, sums, sealed + b"x")
+        assert not layout.is_sealed_by(ROOT_KEY, sums, sealed[:at] + bytes([sealed[at] ^ 1]) + sealed[at + 1 :])
+        assert not layout.is_sealed_by(ROOT_KEY, sums, sealed[:at])
+    assert not layout.is_sealed_by(ROOT_KEY, sums, sealed + b"x")
 
 
 @pytest.mark.parametrize("told", [
@@ -221,11 +221,11 @@ def test_a_seal_is_of_one_key_and_of_these_sums():
 ])  # fmt: skip
 def test_what_tells_nothing_sensible_is_refused(told):
     state = files()["state.bin"]
-    sums = form.encode_sums({
-        form.META: hashlib.sha256(told).hexdigest(), form.STATE: hashlib.sha256(state).hexdigest()
+    sums = layout.encode_sums({
+        layout.META: hashlib.sha256(told).hexdigest(), layout.STATE: hashlib.sha256(state).hexdigest()
     })  # fmt: skip
     with pytest.raises(ArchiveInvalid):
-        read(packed((form.META, told), (form.STATE, state), (form.SUMS, sums), (form.SEALED, b"")))
+        read(packed((layout.META, told), (layout.STATE, state), (layout.SUMS, sums), (layout.SEALED, b"")))
 
 
 def member(kind, name="meta.json", **more):
@@ -267,7 +267,11 @@ def test_sizes_are_bounded_before_anything_is_taken():
     with pytest.raises(ArchiveInvalid, match=r"state\.bin is larger than the 1000 bytes"):
         reading.take(WHOLE)
     assert not taken
-    for name, limit in ((form.META, form.META_BYTES_MAX), (form.SUMS, form.SUMS_BYTES_MAX), (form.SEALED, 4096)):
+    for name, limit in (
+        (layout.META, layout.META_BYTES_MAX),
+        (layout.SUMS, layout.SUMS_BYTES_MAX),
+        (layout.SEALED, 4096),
+    ):
         with pytest.raises(ArchiveInvalid, match="larger"):
             read(packed((name, bytes(limit + 1))))
 
@@ -342,8 +346,8 @@ def test_garbage_is_refused(data):
 
 
 def test_which_records_belong_into_an_archive():
-    assert form.belongs(b"core/keyring")
-    assert form.belongs(b"\x00generation/keys")
-    assert not form.belongs(b"\x00applied")
-    assert not form.belongs(b"\x00members")
-    assert not form.belongs(b"\x00anything")
+    assert layout.belongs(b"core/keyring")
+    assert layout.belongs(b"\x00generation/keys")
+    assert not layout.belongs(b"\x00applied")
+    assert not layout.belongs(b"\x00members")
+    assert not layout.belongs(b"\x00anything")

@@ -18,7 +18,7 @@ from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.listener import ClusterListener
 from strongroom_cluster.raft.certificates import issue, make_authority, make_context
-from strongroom_cluster.raft.refusals import Refusals
+from strongroom_cluster.raft.rejections import Refusals
 
 AUTHORITY = make_authority(time.time())
 HOST = "127.0.0.1"

@@ -6,7 +6,7 @@ from sim.calm import calm, elected, leader
 
 from strongroom_cluster.errors import ProposalRefused
 from strongroom_cluster.raft import messages
-from strongroom_cluster.raft.journal import LogDiverged
+from strongroom_cluster.raft.disk.journal import LogDiverged
 from strongroom_cluster.raft.membership import ChangeRefused, Members, encode_members
 
 COMMAND = msgpack.packb(("r", 1))

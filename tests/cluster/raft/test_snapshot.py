@@ -13,8 +13,13 @@ from hypothesis import strategies as st
 
 from strongroom_cluster.errors import JournalDamaged
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.raft import installation, intent
-from strongroom_cluster.raft.installation import FileSnapshots, MemorySnapshots, RaftFileJournal, finish_installation
+from strongroom_cluster.raft.restore import installation, intent
+from strongroom_cluster.raft.restore.installation import (
+    FileSnapshots,
+    MemorySnapshots,
+    RaftFileJournal,
+    finish_installation,
+)
 from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, StreamReader, stream
 from strongroom_cluster.recovery import Folder
 from strongroom_storage.backends.inmem import InmemBackend

@@ -63,7 +63,7 @@ async def test_a_cluster_counts(cluster, until):
 
 
 async def test_a_snapshot_is_counted_at_both_ends(cluster, until, monkeypatch):
-    from strongroom_cluster.raft import journal
+    from strongroom_cluster.raft.disk import journal
 
     monkeypatch.setattr(journal, "TRAILING_BYTES", 1 << 16)
     leader = await started(cluster, until)

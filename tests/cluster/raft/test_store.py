@@ -9,9 +9,9 @@ import pytest
 from support.full_disk import FullDisk
 
 from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUnknown
-from strongroom_cluster.group import BATCH_WRITES_MAX
+from strongroom_cluster.group_commit import BATCH_WRITES_MAX
 from strongroom_cluster.port import Leadership
-from strongroom_cluster.raft.known import load_known, save_known
+from strongroom_cluster.raft.disk.commit_index import load_known, save_known
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_cluster.raft.timeouts import Timings
 from strongroom_cluster.store import open_store
@@ -103,7 +103,7 @@ async def test_closing_the_leader_hands_over(cluster, until):
 
 
 async def test_a_learner_catches_up_by_snapshot_and_votes(cluster, until, monkeypatch):
-    from strongroom_cluster.raft import journal
+    from strongroom_cluster.raft.disk import journal
 
     monkeypatch.setattr(journal, "TRAILING_BYTES", 1 << 16)
     leader = await started(cluster, until)

@@ -9,7 +9,7 @@ from support.node import running_node
 
 from strongroom_node.audit.writer import RecordLost
 from strongroom_node.sdk import errors
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.write_future import Ticket
 
 
 class Keeper:

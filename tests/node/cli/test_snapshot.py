@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from support.fake_vault import FakeVault
 
-from strongroom_cluster.archive.form import Facts, SumsSeal
+from strongroom_cluster.archive.layout import Facts, SumsSeal
 from strongroom_cluster.archive.writer import Archive
 from strongroom_cluster.raft.membership import Members
 from strongroom_node.cli.archive import ArchiveBroken, read_archive

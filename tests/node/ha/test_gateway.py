@@ -5,19 +5,19 @@ import asyncio
 import pytest
 from multidict import CIMultiDict, CIMultiDictProxy
 
-from strongroom_cluster.changes import CURRENT, note_act
 from strongroom_cluster.errors import ProposalRefused
 from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, ForwardUnknown
+from strongroom_cluster.write_tracker import CURRENT, note_act
 from strongroom_node.ha import gateway as module
-from strongroom_node.ha.freshness import HEADER, INCONSISTENT, write_index
 from strongroom_node.ha.gateway import Gateway
+from strongroom_node.ha.index_header import HEADER, INCONSISTENT, write_index
 from strongroom_node.ha.wire import decode_request
 from strongroom_node.sdk.errors import BadRequest, PreconditionFailed, RedirectToActive, Unavailable
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.errors import CommitUnknown, LogFull, NotActive
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.write_future import Ticket
 
 GOOD = Answer({"status": "200", "type": "application/json", "index": "7", "X-More": "1"}, b"{}")
 

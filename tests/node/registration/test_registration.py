@@ -10,9 +10,9 @@ from structlog.testing import capture_logs
 from support.fake_consul import FakeConsul
 from support.fake_vault import Answer, FakeVault, running_fake
 
-from strongroom_node.registration import kubernetes, publishing
+from strongroom_node.registration import kubernetes, publisher
 from strongroom_node.registration.agent import find_agent
-from strongroom_node.registration.publishing import Publishing
+from strongroom_node.registration.publisher import Publishing
 from strongroom_node.registration.registry import Place, PublishFailed, State, make_registration
 from strongroom_node.server import registrations
 
@@ -191,8 +191,8 @@ class Listener:
 
 
 async def test_each_change_is_published_once_and_failures_are_tried_again(monkeypatch):
-    monkeypatch.setattr(publishing, "LOOK_SECONDS", 0.001)
-    monkeypatch.setattr(publishing, "RETRY_SECONDS", 0.002)
+    monkeypatch.setattr(publisher, "LOOK_SECONDS", 0.001)
+    monkeypatch.setattr(publisher, "RETRY_SECONDS", 0.002)
     place, states = Listener(), [State()]
     task = asyncio.create_task(Publishing("consul", place, lambda: states[0]).run())
     assert await place.heard.get() == (State(), False)

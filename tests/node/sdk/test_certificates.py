@@ -13,7 +13,7 @@ from strongroom_node.auth.jwt.signed import key_of_pem
 from strongroom_node.auth.kubernetes.account import read_key
 from strongroom_node.engines.database.plugins.port import TLSFiles
 from strongroom_node.engines.database.plugins.tls import client_context
-from strongroom_node.ha.targets import JoinTarget
+from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk.certificates import encode_pem, read_certificates
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest

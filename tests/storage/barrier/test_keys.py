@@ -6,7 +6,7 @@ import pytest
 
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import KeyTermUnknown, NotActive, RootKeyInvalid
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.write_future import Ticket
 
 ROOT = bytes(range(32))
 OTHER_ROOT = bytes(range(1, 33))

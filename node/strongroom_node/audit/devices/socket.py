@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, ClassVar, Final
 
-from strongroom_cluster.ports import read_port
+from strongroom_cluster.tcp_ports import read_port
 from strongroom_node.audit.devices.file import Folders
 from strongroom_node.audit.options import prefix_of, seconds
 from strongroom_node.audit.sink import Sink, SinkFailed

@@ -6,11 +6,11 @@ from typing import Any, Protocol
 from strongroom_cluster.forwarding.outcome import Answer, Forwarded
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.cluster.join import Joining
-from strongroom_node.ha.auto_snapshots import AutoSnapshots
 from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.gateway import Gateway
-from strongroom_node.ha.restorer import Restorer
-from strongroom_node.ha.snapshots import Snapshots
+from strongroom_node.ha.snapshots.automated import AutoSnapshots
+from strongroom_node.ha.snapshots.restorer import Restorer
+from strongroom_node.ha.snapshots.stream import Snapshots
 from strongroom_node.telemetry.metrics import Metrics
 
 Loop = Callable[[], Coroutine[Any, Any, None]]

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from strongroom_cluster.formats import NEWEST
-from strongroom_cluster.joining import Candidate
+from strongroom_cluster.join import Candidate
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.background import Background
 from strongroom_node.core.ceremonies.bodies import JoinBody, read_body
 from strongroom_node.ha.cluster import REMOVED
-from strongroom_node.ha.entrance import Asking, JoinUnanswered
-from strongroom_node.ha.newcomer import Newcomer
-from strongroom_node.ha.repeats import Repeats
-from strongroom_node.ha.targets import API_PORT, JoinTarget
+from strongroom_node.ha.join.client import Asking, JoinUnanswered
+from strongroom_node.ha.join.pending_member import Newcomer
+from strongroom_node.ha.join.targets import API_PORT, JoinTarget
+from strongroom_node.ha.log_limiter import Repeats
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed

@@ -10,28 +10,28 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 from msgspec import msgpack
 
-from strongroom_cluster.changes import note_act
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import NEWEST
 from strongroom_cluster.forwarding.outcome import Answer, Forwarded
 from strongroom_cluster.postgresql.store import PostgresqlStore
+from strongroom_cluster.write_tracker import note_act
 from strongroom_node.core import status
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.cluster.interface import Loop
-from strongroom_node.ha.authority import AuthorityStore
-from strongroom_node.ha.auto_snapshots import AutoSnapshots
+from strongroom_node.ha.address_change import ADDRESS, has_left
 from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster import ECHO, ECHO_SECONDS
+from strongroom_node.ha.cluster_ca import AuthorityStore
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.gateway import KIND, Gateway
-from strongroom_node.ha.moving import ADDRESS, has_left
 from strongroom_node.ha.readiness import Readiness
-from strongroom_node.ha.restorer import Restorer
+from strongroom_node.ha.root_key_distribution import Succession
 from strongroom_node.ha.roster import NodeRecord, Roster, decode_echo, own_record, shown, shown_leader
-from strongroom_node.ha.snapshot_folder import AllowedFolders
-from strongroom_node.ha.snapshots import Snapshots
-from strongroom_node.ha.succession import Succession
+from strongroom_node.ha.snapshots.automated import AutoSnapshots
+from strongroom_node.ha.snapshots.directory import AllowedFolders
+from strongroom_node.ha.snapshots.restorer import Restorer
+from strongroom_node.ha.snapshots.stream import Snapshots
 from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.telemetry.consensus import of_snapshots

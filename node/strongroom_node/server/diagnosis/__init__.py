@@ -9,7 +9,7 @@ from typing import Final
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.server.diagnosis import machine, network, outside
+from strongroom_node.server.diagnosis import external, machine, network
 from strongroom_node.server.diagnosis.finding import Finding, Status, failure, warning
 from strongroom_node.server.plan import read_plan
 
@@ -19,9 +19,9 @@ CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], st
     "log": (machine.look_at_folders, "the folders of logs can be written"),
     "listener": (network.look_at_listeners, "addresses are free, and certificates are good"),
     "address": (network.look_at_addresses, "others can call this node where it says"),
-    "member": (outside.look_at_members, "the nodes that it asks for its cluster answer"),
-    "database": (outside.look_at_database, "it lets this node in, if the storage needs one"),
-    "seal": (outside.look_at_seal, "it works"),
+    "member": (external.look_at_members, "the nodes that it asks for its cluster answer"),
+    "database": (external.look_at_database, "it lets this node in, if the storage needs one"),
+    "seal": (external.look_at_seal, "it works"),
 }
 """Each check and its success message, keyed by the name that `-skip` takes."""
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from strongroom_cluster.raft.space import RESERVE_BYTES, fitting_reserve
+from strongroom_cluster.raft.disk.space import RESERVE_BYTES, fitting_reserve
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server import hardening

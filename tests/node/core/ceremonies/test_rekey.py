@@ -8,7 +8,7 @@ from support.house import forged_beside
 
 from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_storage.errors import LogBusy
-from strongroom_storage.ticket import Ticket
+from strongroom_storage.write_future import Ticket
 
 IDLE = {
     "nonce": "",

@@ -1,0 +1,228 @@
+"""Group commit: queued transactions are batched into one log command, and so share one sync."""
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, NamedTuple
+
+from strongroom_cluster.command import encode_write
+from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUndecided
+from strongroom_cluster.port import Leadership, OrderedLog
+from strongroom_cluster.stats import Ring
+from strongroom_cluster.traces import signature
+from strongroom_cluster.write_tracker import CURRENT
+from strongroom_storage.errors import CommitUnknown, LogBusy, LogFailed, LogFull, NotActive
+from strongroom_storage.log import Operation
+from strongroom_storage.write_future import Ticket
+
+# A batch of 256 syncs in under a millisecond on common disks; 512 KiB is small enough not to delay heartbeats.
+BATCH_WRITES_MAX: Final = 256
+BATCH_BYTES_MAX: Final = 512 << 10
+
+# About a second of work on a slow disk. Beyond it, a quick rejection serves clients better than a late response.
+QUEUE_WRITES_MAX: Final = 16_384
+QUEUE_BYTES_MAX: Final = 64 << 20
+
+# A client that has just received a response often writes again at once, and a command costs far more than one write in
+# it. So a batch waits to reach its recent size, but at most this multiple of the previous command's latency.
+_PATIENCE: Final = 2.0
+GATHER_SECONDS_MAX: Final = 0.01
+
+
+class _Waiting(NamedTuple):
+    operations: Sequence[Operation]
+    size: int
+    ticket: Ticket
+
+
+class GroupCommit:
+    """Implements the storage layer's `WriteLog` on any ordered log. `clock` returns seconds.
+
+    `shortage` returns a message that states how much space must be freed before writes are accepted again.
+    """
+
+    def __init__(
+        self, log: OrderedLog, clock: Callable[[], float] = time.monotonic, shortage: Callable[[], str] = str
+    ) -> None:
+        self._log = log
+        self._shortage = shortage
+        self._clock = clock
+        self._proposed_at = 0.0
+        self._is_proposed = False  # a command is in flight; there is at most one
+        self._queue: deque[_Waiting] = deque()
+        self._queued_bytes = 0
+        self._is_scheduled = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._expected = 0  # writes in flight or queued when the last command completed
+        self._patience = 0.0  # how long the next batch may wait to reach that size
+        self._failure: BaseException | None = None
+        self._newest = Ticket()  # of the last queued write, which commits only if all earlier ones do
+        self._newest.settle(0)
+        self._drained: list[Callable[[], None]] = []
+        self.batches = Ring()  # writes in each command
+        log.watch(self._handle_leadership_change)
+
+    @property
+    def waiting(self) -> int:
+        """Return the number of writes that are queued but not yet proposed."""
+        return len(self._queue)
+
+    @property
+    def is_active(self) -> bool:
+        """Return whether this node may write."""
+        return self._log.is_active and self._failure is None
+
+    def admit(self) -> None:
+        """Raise NotActive, LogBusy, LogFull or LogFailed if a write could not be queued now."""
+        if self._failure is not None:
+            raise LogFailed("the log has failed; this node takes no more writes") from self._failure
+        if not self._log.is_active:
+            raise NotActive("this node is not active")
+        if self._log.is_full:
+            raise LogFull(self._shortage())
+        changes = CURRENT.get()
+        if changes is not None:
+            if changes.era != self._log.era:
+                raise LogBusy("a snapshot was restored meanwhile; nothing was written")
+            changes.look_over(self._newest)
+        if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
+            raise LogBusy("too many writes are waiting for the log")
+
+    def submit(self, operations: Sequence[Operation]) -> Ticket:
+        """Queue one transaction. See `strongroom_storage.log.WriteLog`."""
+        ticket = Ticket()
+        changes = CURRENT.get()
+        if changes is not None:
+            changes.follow(ticket)
+            if changes.request:
+                operations = [*operations, signature(changes.request, len(operations))]
+        if self._failure is not None:
+            ticket.fail(LogFailed("the log has failed; this node takes no more writes"))
+            return ticket
+        size = sum([len(key) + len(payload) if payload else len(key) for key, payload in operations])
+        self._queue.append(_Waiting(operations, size, ticket))
+        self._newest = ticket
+        self._queued_bytes += size
+        if not self._is_proposed:
+            self._schedule_proposal()
+        return ticket
+
+    def renounce(self) -> None:
+        """Reject all queued writes after the store was replaced, because they are based on the old state."""
+        while self._queue:
+            self._queue.popleft().ticket.fail(LogBusy("a snapshot was restored meanwhile; nothing was written"))
+        self._queued_bytes = 0
+        self._wake_drained()
+
+    async def drain(self) -> None:
+        """Wait until everything queued is settled."""
+        while self._queue or self._is_proposed:
+            settled = asyncio.get_running_loop().create_future()
+            self._drained.append(lambda settled=settled: settled.done() or settled.set_result(None))  # type: ignore[misc]
+            await settled
+
+    def refuse_waiting(self) -> None:
+        """Reject all writes that are queued but not yet proposed, because the disk is full indefinitely."""
+        self._reject_queued(LogFull, ProposalFull("there is no space left for writes"))
+
+    def _handle_leadership_change(self, state: Leadership) -> None:
+        """Reject queued writes on losing leadership: a write based on one term's state must not commit in another."""
+        if state is not Leadership.ACTIVE:
+            self._reject_queued(NotActive, ProposalRefused("this node is not active any more"))
+
+    def _schedule_proposal(self) -> None:
+        """Schedule a proposal: for the next loop iteration if the batch has its expected size, or else on a timer."""
+        if self._is_scheduled:
+            return
+        if len(self._queue) >= self._expected or self._queued_bytes >= BATCH_BYTES_MAX:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_soon(self._pump)
+        elif self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(self._patience, self._pump)
+
+    def _pump(self) -> None:
+        self._is_scheduled = False
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        while self._queue and not self._is_proposed:
+            batch = self._dequeue_batch()
+            self._is_proposed = True
+            self._proposed_at = self._clock()
+            self.batches.observe(len(batch))
+            proposed = self._log.propose(encode_write([op for waiting in batch for op in waiting.operations]))
+            if proposed.done():
+                self._resolve_batch(batch, proposed)
+            else:
+                proposed.add_done_callback(partial(self._handle_proposal_done, batch))
+
+    def _dequeue_batch(self) -> list[_Waiting]:
+        queue = self._queue
+        batch = [queue.popleft()]
+        size = batch[0].size
+        while queue and len(batch) < BATCH_WRITES_MAX and size + queue[0].size <= BATCH_BYTES_MAX:
+            size += queue[0].size
+            batch.append(queue.popleft())
+        self._queued_bytes -= size
+        return batch
+
+    def _handle_proposal_done(self, batch: list[_Waiting], proposed: asyncio.Future[int]) -> None:
+        self._resolve_batch(batch, proposed)
+        if self._queue:
+            self._schedule_proposal()
+
+    def _resolve_batch(self, batch: list[_Waiting], proposed: asyncio.Future[int]) -> None:
+        self._is_proposed = False
+        self._expected = min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
+        self._patience = min((self._clock() - self._proposed_at) * _PATIENCE, GATHER_SECONDS_MAX)
+        error = proposed.exception()
+        if error is None:
+            index = proposed.result()
+            for waiting in batch:
+                waiting.ticket.settle(index)
+        else:
+            self._reject_batch(batch, error)
+        self._wake_drained()
+
+    def _wake_drained(self) -> None:
+        if self._drained and not self._queue and not self._is_proposed:
+            drained, self._drained = self._drained, []
+            for wake in drained:
+                wake()
+
+    def _reject_batch(self, batch: list[_Waiting], error: BaseException) -> None:
+        """Fail a batch and all writes queued after it, because they may depend on it."""
+        is_certain = isinstance(error, ProposalRefused)
+        if not is_certain and not isinstance(error, ProposalUndecided):
+            self._failure = error
+        refusal = _choose_error_type(error) if is_certain and self._log.is_active else NotActive
+        for waiting in batch:
+            _fail_write(
+                waiting, self._build_rejection(refusal, str(error)) if is_certain else CommitUnknown(str(error)), error
+            )
+        self._reject_queued(refusal, error)
+
+    def _reject_queued(self, refusal: type[LogBusy | NotActive], error: BaseException) -> None:
+        while self._queue:
+            _fail_write(
+                self._queue.popleft(),
+                self._build_rejection(refusal, "a write before this one was refused or lost"),
+                error,
+            )
+        self._queued_bytes = 0
+        self._wake_drained()
+
+    def _build_rejection(self, refusal: type[LogBusy | NotActive], reason: str) -> LogBusy | NotActive:
+        """Build the error for a rejected write. LogFull states how much space is needed."""
+        return refusal(self._shortage() if refusal is LogFull else reason)
+
+
+def _choose_error_type(error: BaseException) -> type[LogBusy]:
+    return LogFull if isinstance(error, ProposalFull) else LogBusy
+
+
+def _fail_write(waiting: _Waiting, error: Exception, cause: BaseException) -> None:
+    error.__cause__ = cause
+    waiting.ticket.fail(error)

@@ -1,0 +1,285 @@
+"""The join protocol: a new node proves that it has the cluster's seal, and is admitted. No I/O except randomness.
+
+The proof uses the *join key*, which is derived from the root key. It is stored wrapped by the seal, and any client can
+fetch the wrapped form: unwrapping it takes the same unseal keys or KMS as the root key. Times are passed in.
+
+1. The new node requests a challenge for its ID: a nonce, encrypted under a key derived from the join key.
+2. It responds with a proof: a MAC of its ID, address and role under that nonce.
+3. The active node verifies the proof, checks that the membership allows the join, and issues a certificate.
+4. The new node decrypts the grant: its certificate and key, the CA and the members, encrypted like the nonce.
+
+These requests are unauthenticated and may use plain HTTP. A challenge is therefore stateless (it carries its own
+encrypted state), a flood of challenges blocks no join, and only a holder of the join key can read the responses. Each
+challenge is valid for one proof, at the node that issued it, for one minute.
+"""
+
+import hmac
+import ipaddress
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from strongroom_cluster.autopilot import PeerStatus
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.formats import OLDEST
+from strongroom_cluster.raft.certificates import Credentials
+from strongroom_cluster.raft.membership import MEMBERS_MAX, Members, decode_members, encode_members
+from strongroom_cluster.tcp_ports import read_port
+from strongroom_storage import codec
+from strongroom_storage.crypto.aead import AEAD
+from strongroom_storage.crypto.entropy import random_bytes
+from strongroom_storage.crypto.secret import SecretBytes
+from strongroom_storage.errors import CodecInvalid, FrameInvalid
+
+CHALLENGE_SECONDS_MAX: Final = 60.0
+CHALLENGE_BYTES_MAX: Final = 1024
+GRANT_BYTES_MAX: Final = 256 << 10
+ANSWERED_MAX: Final = 1024
+# Challenges encrypted under one salt's key: far below the limit of AES-GCM, even during a flood.
+CHALLENGES_OF_SALT_MAX: Final = 1 << 24
+
+# A voter that has been unreachable this long may be replaced by a wiped node with the same ID. This is much longer than
+# a process pause or a reconnect.
+ABSENT_SECONDS: Final = 5.0
+# A voter that responded within this time counts toward the quorum. Heartbeats come every 0.05 s to 0.5 s.
+PRESENT_SECONDS: Final = 1.0
+
+_SALT_BYTES: Final = 16
+_NONCE_BYTES: Final = 32
+_KEY_BYTES: Final = 32
+_JOIN_KEY: Final = b"strongroom join key 1"
+_CHALLENGE: Final = b"strongroom join challenge 1"
+_GRANT: Final = b"strongroom join grant 1"
+_PROOF: Final = b"strongroom join proof 1"
+_NODE_ID: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,126}[A-Za-z0-9])?")
+_HOST: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
+
+
+class JoinRefused(ClusterError):
+    """A node may not join. The message is safe to return to an unauthenticated client."""
+
+
+class JoinFailed(ClusterError):
+    """The active node's response is unusable: another seal, another cluster, or modified in transit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A node that requests to join. A `non_voter` is never promoted. `reads` is the latest format that it supports."""
+
+    node_id: str
+    address: str  # host:port of its cluster listener
+    non_voter: bool = False
+    reads: int = OLDEST
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """What a new node needs in order to participate in the cluster."""
+
+    credentials: Credentials
+    members: Members
+
+
+def require_node_id(node_id: str) -> str:
+    """Return the ID. Raises JoinRefused unless it is 1 to 128 letters, digits, dots, dashes and underscores."""
+    if not _NODE_ID.fullmatch(node_id):
+        raise JoinRefused("a node id is 1 to 128 letters, digits, dots, dashes and underscores, as a name would be")
+    return node_id
+
+
+def require_address(address: str) -> str:
+    """Return the address. Raises JoinRefused unless it is a host:port that another node could dial."""
+    host, colon, port = address.rpartition(":")
+    if not colon or "://" in address or not read_port(port):
+        raise JoinRefused("a cluster address is host:port, with nothing before or after")
+    is_bracketed = host.startswith("[") and host.endswith("]")
+    try:
+        parsed = ipaddress.ip_address(host[1:-1] if is_bracketed else host)
+    except ValueError:
+        if is_bracketed or not _HOST.fullmatch(host):
+            raise JoinRefused("a cluster address names no host") from None
+        return address
+    if is_bracketed is not (parsed.version == 6) or "%" in host:
+        raise JoinRefused("a cluster address is host:port, with an IPv6 host in brackets")
+    if parsed.is_unspecified or parsed.is_multicast:
+        raise JoinRefused("a cluster address must be one that other nodes can dial")
+    return address
+
+
+def require_replaceable(
+    peers: Iterable[PeerStatus],
+    node_id: str,
+    absent_seconds: float = ABSENT_SECONDS,
+    present_seconds: float = PRESENT_SECONDS,
+) -> None:
+    """Raise JoinRefused unless a voter may be removed to make way for a wiped node with the same ID.
+
+    If the voter still responds, the candidate is a different machine with a duplicate ID. The other voters must also
+    have a quorum, or the removal could not be committed.
+    """
+    voters = {peer.node_id: peer for peer in peers if peer.is_voter}
+    old = voters.pop(node_id, None)
+    if old is None or old.silence_seconds < absent_seconds:
+        raise JoinRefused(
+            "a node of this id votes in the cluster, and answered a moment ago; stop it or remove it first"
+        )
+    if sum(peer.silence_seconds < present_seconds for peer in voters.values()) <= len(voters) // 2:
+        raise JoinRefused("a node of this id votes in the cluster, and too few others answer to decide without it")
+
+
+def require_admissible(members: Members, candidate: Candidate, peers: Iterable[PeerStatus] = ()) -> None:
+    """Raise JoinRefused unless the candidate may join now. `peers` is the active node's view of the members.
+
+    A member that rejoins has an empty disk and has lost what it acknowledged, so it must be removed first.
+    """
+    if candidate.reads < members.format:
+        raise JoinRefused("the node is of an older version than the cluster: install the version of the other nodes")
+    if candidate.node_id in members.voters:
+        require_replaceable(peers, candidate.node_id)
+    taken = {address: name for name, address in members.addresses.items()}.get(candidate.address)
+    if taken is not None and taken != candidate.node_id:
+        raise JoinRefused(
+            f'the member "{taken}", a node of another id, has the cluster_addr {candidate.address}: give this one'
+            " its own, or remove that one"
+        )
+    if candidate.node_id not in members and len(members.addresses) >= MEMBERS_MAX:
+        raise JoinRefused(f"the cluster has {MEMBERS_MAX} members already")
+
+
+# The active node
+
+
+class Challenger:
+    """Issues challenges and verifies proofs on an unsealed node. Times are seconds of a monotonic clock."""
+
+    def __init__(self, join_key: SecretBytes) -> None:
+        self._join_key = SecretBytes(join_key.reveal())
+        self._salts: list[_Salt] = []
+        self._answered: dict[bytes, float] = {}
+
+    def wipe(self) -> None:
+        """Wipe the join key when the node is sealed. This invalidates outstanding challenges."""
+        self._join_key.wipe()
+        self._salts = []
+
+    def challenge(self, node_id: str, now: float) -> bytes:
+        """Issue a challenge for one node: salt | encrypted nonce, ID and expiry. Raises JoinRefused."""
+        require_node_id(node_id)
+        if not self._salts or self._salts[0].aead.sealed >= CHALLENGES_OF_SALT_MAX:
+            fresh = random_bytes(_SALT_BYTES)
+            self._salts = [_Salt(fresh, AEAD(_derive_subkey(self._join_key, fresh, _CHALLENGE))), *self._salts[:1]]
+        current = self._salts[0]
+        plain = codec.pack([random_bytes(_NONCE_BYTES), node_id, now + CHALLENGE_SECONDS_MAX])
+        return current.salt + current.aead.seal(plain, _CHALLENGE + current.salt)
+
+    def require_answer(self, challenge: bytes, proof: bytes, candidate: Candidate, now: float) -> None:
+        """Raise JoinRefused unless `proof` shows that `candidate` decrypted `challenge`. Replays are rejected."""
+        require_node_id(candidate.node_id)
+        require_address(candidate.address)
+        opened = self._decrypt_own_challenge(challenge)
+        if opened is None:
+            raise JoinRefused("the challenge is not one of this node, or too old: ask for another")
+        nonce, node_id, end = opened
+        if not hmac.compare_digest(proof, _proof(nonce, candidate)) or node_id != candidate.node_id:
+            raise JoinRefused("the answer to the challenge is wrong: the node has another seal")
+        if now >= end:
+            raise JoinRefused("the challenge is too old: ask for another")
+        self._answered = {known: until for known, until in self._answered.items() if until > now}
+        if nonce in self._answered:
+            raise JoinRefused("the challenge has been answered already: ask for another")
+        if len(self._answered) >= ANSWERED_MAX:
+            raise JoinRefused("too many nodes join at once: try again in a minute")
+        self._answered[nonce] = end
+
+    def seal_grant(self, challenge: bytes, candidate: Candidate, credentials: Credentials, members: Members) -> bytes:
+        """Encrypt the credentials and the membership for the candidate that solved `challenge`."""
+        packed = codec.pack(
+            [credentials.certificate, credentials.key.reveal(), credentials.trusted, encode_members(members)]
+        )
+        salt = random_bytes(_SALT_BYTES)
+        return salt + AEAD(_derive_subkey(self._join_key, salt, _GRANT)).seal(
+            packed, _build_associated_data(challenge, candidate.node_id)
+        )
+
+    def _decrypt_own_challenge(self, challenge: bytes) -> tuple[bytes, str, float] | None:
+        if len(challenge) > CHALLENGE_BYTES_MAX:
+            return None
+        salt = next((salt for salt in self._salts if challenge.startswith(salt.salt)), None)
+        try:
+            return None if salt is None else _read_challenge(salt.aead, challenge)
+        except FrameInvalid:
+            return None
+
+
+@dataclass(frozen=True, slots=True)
+class _Salt:
+    salt: bytes
+    aead: AEAD = field(repr=False)
+
+
+# The new node
+
+
+def answer(join_key: SecretBytes, challenge: bytes, candidate: Candidate) -> bytes:
+    """Compute the proof that this node has the join key. Raises JoinFailed if the challenge used another key."""
+    if not _SALT_BYTES < len(challenge) <= CHALLENGE_BYTES_MAX:
+        raise JoinFailed("the challenge has a wrong size")
+    try:
+        nonce, node_id, _ = _read_challenge(
+            AEAD(_derive_subkey(join_key, challenge[:_SALT_BYTES], _CHALLENGE)), challenge
+        )
+    except FrameInvalid:
+        raise JoinFailed("the challenge was made by a cluster with another seal") from None
+    if node_id != candidate.node_id:
+        raise JoinFailed("the challenge is for another node")
+    return _proof(nonce, candidate)
+
+
+def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate: Candidate) -> Grant:
+    """Decrypt the active node's grant. Raises JoinFailed."""
+    if not _SALT_BYTES < len(sealed) <= GRANT_BYTES_MAX:
+        raise JoinFailed("the active node's grant has a wrong size")
+    cipher = AEAD(_derive_subkey(join_key, sealed[:_SALT_BYTES], _GRANT))
+    try:
+        match codec.unpack(cipher.open(sealed, _build_associated_data(challenge, candidate.node_id), _SALT_BYTES)):
+            case [bytes(certificate), bytes(key), bytes(trusted), bytes(members), *_]:
+                return Grant(Credentials(certificate, SecretBytes(key), trusted), decode_members(members))
+            case _:
+                raise JoinFailed("the active node's grant has a wrong shape")
+    except (FrameInvalid, CodecInvalid):
+        raise JoinFailed("the active node's grant does not open") from None
+
+
+# Both
+
+
+def derive_join_key(root_key: bytes) -> SecretBytes:
+    """Derive the join key from the root key with HKDF (RFC 5869). It reveals nothing about the root key."""
+    return SecretBytes(HKDF(hashes.SHA256(), _KEY_BYTES, None, _JOIN_KEY).derive(root_key))
+
+
+def _derive_subkey(join_key: SecretBytes, salt: bytes, purpose: bytes) -> bytes:
+    if len(join_key) != _KEY_BYTES:
+        raise JoinRefused("this node is sealed")
+    return HKDF(hashes.SHA256(), _KEY_BYTES, salt, purpose).derive(join_key.reveal())
+
+
+def _read_challenge(cipher: AEAD, challenge: bytes) -> tuple[bytes, str, float]:
+    """Decrypt a challenge into its nonce, node ID and expiry. Raises FrameInvalid."""
+    nonce, node_id, end, *_ = codec.unpack(cipher.open(challenge, _CHALLENGE + challenge[:_SALT_BYTES], _SALT_BYTES))
+    return nonce, node_id, end
+
+
+def _proof(nonce: bytes, candidate: Candidate) -> bytes:
+    said = codec.pack([_PROOF, candidate.node_id, candidate.address, candidate.non_voter])
+    return hmac.digest(nonce, said, "sha256")
+
+
+def _build_associated_data(challenge: bytes, node_id: str) -> bytes:
+    """Build the associated data that binds a grant to its challenge and node."""
+    return codec.pack([_GRANT, challenge, node_id])

@@ -1,0 +1,166 @@
+"""This node's connections to its peers: the cluster port, consensus and request forwarding."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
+from strongroom_cluster.forwarding.outcome import Answer, Forwarded, ForwardRefused, ForwardUnknown, Handler
+from strongroom_cluster.forwarding.receiver import ForwardReceiver
+from strongroom_cluster.forwarding.sender import ForwardSender
+from strongroom_cluster.listener import ClusterListener, MakeLink
+from strongroom_cluster.raft.certificates import Credentials
+from strongroom_cluster.raft.rejections import Refusals
+from strongroom_cluster.raft.transport import PROTOCOLS as CONSENSUS
+from strongroom_cluster.raft.transport import MtlsTransport, Receiver
+
+# How long requests in flight, in either direction, may take to finish when the connections are closed.
+GRACE_SECONDS: Final = 2.0
+
+# How long a former leader has to respond to the requests that it was already sent.
+ABANDON_SECONDS: Final = 0.5
+
+
+class Peering:
+    """The peer connections, which are opened and closed each time the node is unsealed and sealed.
+
+    `transport` carries consensus messages, and is None if a database orders the log. `handler` handles forwarded
+    requests, and `is_member` decides which peers may send them.
+    """
+
+    def __init__(
+        self, host: str, port: int, transport: MtlsTransport | None, handler: Handler, is_member: Callable[[str], bool]
+    ) -> None:
+        self.port = port
+        self.refusals = Refusals()
+        self._host = host
+        self._transport = transport
+        self._handler = handler
+        self._is_member = is_member
+        self._active = ""  # the node that requests are forwarded to
+        self._listener: ClusterListener | None = None
+        self._incoming: ForwardReceiver | None = None
+        self._outgoing: ForwardSender | None = None
+        self._credentials: Credentials | None = None
+        self._audible = asyncio.Event()
+        self._audible.set()
+
+    @property
+    def is_open(self) -> bool:
+        """Return whether the cluster port is open."""
+        return self._listener is not None
+
+    @property
+    def forwarded_running(self) -> int:
+        """Return the number of forwarded requests that this node is handling."""
+        return 0 if self._incoming is None else self._incoming.running
+
+    @property
+    def forwarded_waiting(self) -> int:
+        """Return the number of requests that this node has forwarded and is waiting for."""
+        return 0 if self._outgoing is None else self._outgoing.flight
+
+    def open(self, receiver: Receiver | None, credentials: Credentials) -> None:
+        """Start listening and dialing. `receiver` gets consensus messages. Raises OSError if the port is in use."""
+        self._credentials = credentials
+        self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.refusals)
+        protocols: dict[str, MakeLink] = dict.fromkeys(FORWARDING, self._incoming.make_link)
+        if self._transport is not None:
+            protocols |= dict.fromkeys(CONSENSUS, self._transport.make_link)
+        listener = ClusterListener(self._host, self.port, protocols, credentials, self.refusals)
+        listener.start()
+        self.port = listener.port
+        self._listener = listener
+        self._outgoing = ForwardSender(credentials)
+        if self._transport is not None and receiver is not None:
+            self._transport.refusals = self.refusals
+            self._transport.start(receiver, credentials)
+
+    def renew(self, credentials: Credentials) -> None:
+        """Use a new certificate and CAs. Connections under a CA that is no longer trusted are closed soon after."""
+        self._credentials = credentials
+        for part in (self._listener, self._incoming, self._outgoing, self._transport):
+            if part is not None:
+                part.renew(credentials)
+
+    def keep_members(self) -> None:
+        """Close the connections of nodes that are no longer members."""
+        if self._incoming is not None:
+            self._incoming.keep_members()
+
+    def follow(self, peer: str, address: str) -> None:
+        """Connect to the active node ahead of the first request. An empty `peer` means this node.
+
+        The previous active node gets a short grace period for pending requests. A frozen or partitioned node would
+        never respond, so those requests then fail with an unknown outcome instead of waiting for their timeout.
+        """
+        before, self._active = self._active, peer
+        if self._outgoing is None:
+            return
+        if before not in {"", peer}:
+            asyncio.get_running_loop().call_later(ABANDON_SECONDS, self._abandon_peer, before)
+        if peer:
+            self._outgoing.prepare(peer, address)
+
+    def _abandon_peer(self, peer: str) -> None:
+        if peer != self._active and self._outgoing is not None:
+            self._outgoing.abandon(peer)
+
+    async def forward(
+        self, peer: str, address: str, header: Mapping[str, str], payload: bytes, patience_seconds: float
+    ) -> Answer:
+        """Forward a request; see `ForwardSender.forward`."""
+        if self._outgoing is None:
+            raise ForwardRefused("this node does not take part in its cluster")
+        if not self._audible.is_set():
+            raise ForwardRefused("this node is silent for a drill")
+        return await self._outgoing.forward(peer, address, header, payload, patience_seconds)
+
+    async def probe(self, peer: str, address: str, header: Mapping[str, str], timeout_seconds: float) -> bool:
+        """Check whether a peer responds to an empty request, on a new connection. Works while this node is silent."""
+        if self._credentials is None:
+            return False
+        sender = ForwardSender(self._credentials, timeout_seconds)
+        try:
+            await sender.forward(peer, address, header, b"", timeout_seconds)
+        except (ForwardRefused, ForwardUnknown):
+            return False
+        finally:
+            await sender.close()
+        return True
+
+    def set_silent(self, *, is_silent: bool) -> None:
+        """Start or stop ignoring the other nodes, for a drill.
+
+        Connections stay open, so peers notice only through their timeouts, as with a frozen host. Raft messages are
+        dropped; forwarded requests and their responses are delayed until the silence ends.
+        """
+        if self._transport is not None:
+            self._transport.is_silent = is_silent
+        if is_silent:
+            self._audible.clear()
+        else:
+            self._audible.set()
+
+    async def _handle_forwarded(self, request: Forwarded) -> Answer:
+        await self._audible.wait()
+        try:
+            response = await self._handler(request)
+        except ForwardRefused:
+            await self._audible.wait()
+            raise
+        await self._audible.wait()
+        return response
+
+    async def close(self, grace_seconds: float = GRACE_SECONDS) -> None:
+        """Stop accepting requests, let running ones finish within the grace period, then disconnect. Idempotent."""
+        listener, incoming, outgoing = self._listener, self._incoming, self._outgoing
+        self._listener = self._incoming = self._outgoing = self._credentials = None
+        if listener is not None:
+            await listener.close()
+        if incoming is not None:
+            await incoming.close(grace_seconds)
+        if outgoing is not None:
+            await outgoing.close(grace_seconds)
+        if self._transport is not None:
+            await self._transport.close()

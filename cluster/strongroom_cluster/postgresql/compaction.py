@@ -1,0 +1,111 @@
+"""Log compaction on the leader: write a snapshot when the log has grown, then delete the entries that it covers."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+import structlog
+
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.postgresql.database import CopyForeign, Database
+from strongroom_cluster.postgresql.local_copy import Copy
+from strongroom_cluster.postgresql.session import Session
+from strongroom_cluster.postgresql.sleep import pause
+from strongroom_cluster.postgresql.snapshots import States
+from strongroom_storage.errors import StorageError
+
+_log = structlog.get_logger("strongroom.postgresql")
+
+LOG_BYTES_MIN: Final = 64 << 20
+TRAILING_ENTRIES: Final = 10_000
+"""Entries retained after compaction, up to `LOG_BYTES_MIN`, for nodes that were briefly unreachable."""
+
+_LOOK_SECONDS: Final = 5.0
+_RETRY_SECONDS: Final = 60.0  # long, because each failed attempt writes parts in vain
+
+
+def is_due(log_bytes: int, store_bytes: int, log_bytes_min: int) -> bool:
+    """Return whether a snapshot is due. The threshold limits snapshots to two bytes per byte of log."""
+    return log_bytes >= max(log_bytes_min, store_bytes // 2)
+
+
+class Cleaning:
+    """The compaction task, which runs while this node leads. `lead` returns the current term, or 0 once it is lost."""
+
+    def __init__(
+        self,
+        database: Database,
+        copy: Copy,
+        states: States,
+        lead: Callable[[], int],
+        log_bytes_min: int = LOG_BYTES_MIN,
+        trailing_entries: int = TRAILING_ENTRIES,
+    ) -> None:
+        self._database = database
+        self._copy = copy
+        self._states = states
+        self._lead = lead
+        self._log_bytes_min = log_bytes_min
+        self._trailing_entries = trailing_entries
+        self._session: Session | None = None
+        self._begins_at: int | None = None  # the copy's `applied_bytes` at the latest snapshot
+        self._woken = asyncio.Event()
+        self._is_stopping = False
+
+    @property
+    def log_bytes(self) -> int:
+        """Return the size of the entries since the latest snapshot, or 0 if unknown."""
+        return 0 if self._begins_at is None else self._copy.applied_bytes - self._begins_at
+
+    async def run(self) -> None:
+        """Check periodically whether to compact, until `stop` is called or leadership is lost."""
+        self._is_stopping = False
+        self._begins_at = None
+        while not self._is_stopping and self._lead():
+            pause = _LOOK_SECONDS
+            try:
+                await self._look()
+            except CopyForeign as error:
+                _log.warning("log not cleaned", reason=str(error))  # the appender fails too, and stops the node
+                return
+            except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
+                _log.warning("log not cleaned", reason=str(error))
+                pause = _RETRY_SECONDS
+            await self._wait_unless_stopping(pause)
+        self._begins_at = None
+        self._close_session()
+
+    def stop(self) -> None:
+        """Abort any compaction in progress. A partial snapshot is harmless."""
+        self._is_stopping = True
+        self._woken.set()
+        self._close_session()
+
+    async def _look(self) -> None:
+        if self._session is None or not self._session.is_open:
+            self._session = await self._database.open()
+        session = self._session
+        if self._begins_at is None:
+            state, applied = await self._states.newest(session), self._copy.applied_bytes
+            size = (await session.ask(self._database.statements.size, 0 if state is None else state.at))[0][0]
+            self._begins_at = applied - size
+        if not is_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
+            return
+        place, applied = self._copy.place, self._copy.applied_bytes
+        moment = self._copy.backend.moment()
+        try:
+            made = await self._states.put(session, moment.items(), place.index, place.term)
+        finally:
+            moment.close()
+        await self._states.keep(session, made)
+        self._begins_at = applied
+        await self._states.clean(session, place.index, self._trailing_entries, self._log_bytes_min)
+
+    async def _wait_unless_stopping(self, seconds: float) -> None:
+        if not self._is_stopping:
+            await pause(self._woken, seconds)
+
+    def _close_session(self) -> None:
+        if self._session is not None:
+            self._session.end()
+            self._session = None

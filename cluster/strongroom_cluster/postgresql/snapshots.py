@@ -1,0 +1,166 @@
+"""Snapshots of the state, stored in the database in parts. They bootstrap new nodes and allow log compaction."""
+
+import asyncio
+import shutil
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from struct import Struct
+from typing import Final, NamedTuple, TypeVar
+
+import structlog
+
+from strongroom_cluster.postgresql.database import CopyForeign, Database
+from strongroom_cluster.postgresql.local_copy import HISTORY_KEY
+from strongroom_cluster.postgresql.session import DatabaseRefused, Session
+from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, stream
+from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
+from strongroom_storage.crypto.entropy import random_bytes
+from strongroom_storage.entry import APPLIED_KEY
+
+T = TypeVar("T")
+
+_log = structlog.get_logger("strongroom.postgresql")
+
+PART_BYTES: Final = 1 << 20
+STEP_ENTRIES: Final = 1000
+"""Entries deleted per statement, so that no statement runs long."""
+
+_STEP_PARTS: Final = 64
+_APPLIED: Final = Struct(">QQ")
+
+
+class Stored(NamedTuple):
+    """A snapshot in the database, as of the entry with index `at`."""
+
+    id: int
+    at: int
+    term: int
+    parts: int
+
+
+class States:
+    """Reads and writes snapshots. `lead` returns this node's term, or 0; only the leader writes."""
+
+    def __init__(self, database: Database, lead: Callable[[], int]) -> None:
+        self._database = database
+        self._lead = lead
+        self._executor = ThreadPoolExecutor(1, thread_name_prefix="state")
+        self._unfinished: set[int] = set()  # IDs of snapshots being written, whose parts `clean` must keep
+
+    async def newest(self, session: Session) -> Stored | None:
+        """Return the latest committed snapshot, or None."""
+        rows = await session.ask(self._database.statements.newest)
+        return Stored(*rows[0]) if rows else None
+
+    async def put(self, session: Session, records: Iterator[tuple[bytes, bytes]], at: int, term: int) -> Stored:
+        """Upload the parts of a snapshot, which `keep` then commits. Raises DatabaseAway or DatabaseRefused.
+
+        The parts are protected from `clean` until `finish`.
+        """
+        pieces = _parts(stream(records, at, term))
+        state = Stored(int.from_bytes(random_bytes(8), "big") >> 1, at, term, 0)
+        self._unfinished.add(state.id)
+        try:
+            while (part := await self._run(next, pieces, None)) is not None:
+                await session.ask(self._database.statements.put_part, state.id, state.parts, part)
+                state = state._replace(parts=state.parts + 1)
+        except BaseException:
+            self.finish(state)
+            raise
+        return state
+
+    def finish(self, state: Stored) -> None:
+        """Allow `clean` to delete a snapshot's parts unless the snapshot is committed."""
+        self._unfinished.discard(state.id)
+
+    async def keep(self, session: Session, state: Stored) -> None:
+        """Commit a snapshot if all its parts exist and this node still leads.
+
+        Raises DatabaseAway or DatabaseRefused.
+        """
+        try:
+            if not await session.ask(self._database.statements.keep_state, self._lead(), *state):
+                raise DatabaseRefused("another node leads, or parts of the state are gone")
+        finally:
+            self.finish(state)
+        _log.info("state written", index=state.at, bytes_max=state.parts * PART_BYTES)
+
+    async def clean(self, session: Session, at: int, entries: int, size: int) -> None:
+        """Delete the entries that the snapshot at index `at` covers, and all obsolete snapshots and parts.
+
+        The latest entries are retained, up to `entries` in number and `size` in bytes.
+        """
+        texts, lead = self._database.statements, self._lead()
+        surplus = (await session.ask(texts.surplus, size))[0][0]
+        last = min(at, max(at - entries, surplus))
+        while await session.ask(texts.drop_entries, lead, last, STEP_ENTRIES):
+            pass
+        await session.ask(texts.drop_states, lead)
+        while await session.ask(texts.drop_parts, lead, _STEP_PARTS, list(self._unfinished)):
+            pass
+
+    async def load(self, session: Session, folder: Path, above: int) -> Path:
+        """Download the latest snapshot into a new store in `folder`, and return the path of its data file.
+
+        Raises DatabaseAway, DatabaseRefused, or CopyForeign if there is no complete snapshot after index `above`.
+        """
+        missed = None
+        while True:
+            state = await self.newest(session)
+            if state is not None and state == missed:
+                raise CopyForeign(f"the database lacks parts of the state of entry {state.at}: restore a backup")
+            if state is None or state.at <= above:
+                raise CopyForeign(f"the database lacks entry {above + 1}, and has no state of a later one")
+            if await self._fetch(session, state, folder):
+                _log.info("state loaded", index=state.at)
+                return folder / DATA_FILE
+            missed = state
+
+    async def _fetch(self, session: Session, state: Stored, folder: Path) -> bool:
+        """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
+        draft, parser = await self._run(_create_draft, folder), Parser()
+        try:
+            for part in range(state.parts):
+                rows = await session.ask(self._database.statements.get_part, state.id, part)
+                if not rows:
+                    return False
+                await self._run(_append_records, parser, draft, rows[0]["data"])
+            if not parser.is_whole:
+                raise SnapshotInvalid(f"the state of entry {state.at} in the database is cut short")
+            applied = _APPLIED.pack(state.at, state.term)
+            draft.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history.encode())])
+            await self._run(draft.sync)
+        finally:
+            draft.close()
+        return True
+
+    async def _run(self, work: Callable[..., T], *arguments: object) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)
+
+    def close(self) -> None:
+        """Shut down the worker thread."""
+        self._executor.shutdown(wait=True)
+
+
+def _create_draft(folder: Path) -> LMDBBackend:
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(mode=0o700)
+    return LMDBBackend(folder)
+
+
+def _append_records(parser: Parser, draft: LMDBBackend, data: bytes) -> None:
+    if records := parser.take(data):
+        draft.append(records)
+
+
+def _parts(pieces: Iterator[bytes]) -> Iterator[bytes]:
+    """Regroup a byte stream into parts of `PART_BYTES`."""
+    gathered = bytearray()
+    for piece in pieces:
+        gathered += piece
+        while len(gathered) >= PART_BYTES:
+            yield bytes(gathered[:PART_BYTES])
+            del gathered[:PART_BYTES]
+    if gathered:
+        yield bytes(gathered)

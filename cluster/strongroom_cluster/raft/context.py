@@ -1,0 +1,196 @@
+"""The dependencies of a node's consensus: journal, state machine, network, and the state that components share."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from strongroom_cluster.raft import messages as wire
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.disk.journal import RaftJournal
+from strongroom_cluster.raft.disk.space import Space
+from strongroom_cluster.raft.events import RaftEvents
+from strongroom_cluster.raft.replication.log_matching import ALL_CORRECTIONS, Corrections
+from strongroom_cluster.raft.replication.progress import SnapshotReader
+from strongroom_cluster.raft.restore.quorum_recovery import Rescue
+from strongroom_cluster.raft.stats import Stats
+from strongroom_cluster.raft.timeouts import Timings
+from strongroom_cluster.sync_speed import Pace
+
+# Called with None once a chunk is stored or the complete state is durable, otherwise with the error.
+Stored = Callable[[BaseException | None], None]
+
+
+class Network(Protocol):
+    """The outgoing message transport. Losing a message is not an error."""
+
+    def send(self, peer: str, message: wire.Message) -> None:
+        """Send a message, or drop it."""
+        ...
+
+    def set_peers(self, addresses: dict[str, str]) -> None:
+        """Set the members to stay connected to, excluding this node."""
+        ...
+
+
+class SnapshotWriter(Protocol):
+    """An incoming snapshot."""
+
+    index: int
+    offset: int  # bytes received
+    stored: int  # bytes written
+
+    @property
+    def failure(self) -> BaseException | None:
+        """Return the error that makes the snapshot unusable, if one has occurred."""
+        ...
+
+    def write(self, data: bytes, stored: Callable[[], None]) -> None:
+        """Accept the next chunk and call `stored` once it is written or the write has failed."""
+        ...
+
+    def finish(self, done: Callable[[BaseException | None], None]) -> None:
+        """Verify and sync the snapshot, then call `done`, possibly later, with None if it can be installed."""
+        ...
+
+    def install(self) -> None:
+        """Durably replace the state with the snapshot. Raises StoreFull without changing anything."""
+        ...
+
+    def clear(self) -> None:
+        """Delete obsolete files after the log has been reset."""
+        ...
+
+    def close(self) -> None:
+        """Discard the snapshot unless it is installed."""
+        ...
+
+
+class StageWriter(Protocol):
+    """An incoming state that is being staged for a restore."""
+
+    def write(self, data: bytes, stored: Stored) -> None:
+        """Accept the next chunk and call `stored`, possibly later."""
+        ...
+
+    def finish(self, stored: Stored) -> None:
+        """Verify the state, make it durable under its ID, and call `stored`."""
+        ...
+
+    def close(self) -> None:
+        """Discard the state unless it is finished."""
+        ...
+
+
+class Stages(Protocol):
+    """Durable states staged next to the store, by ID."""
+
+    def has(self, stage: bytes) -> bool:
+        """Return whether a state is completely staged."""
+        ...
+
+    def receive(self, stage: bytes) -> StageWriter:
+        """Open a writer for an incoming state."""
+        ...
+
+    def open(self, stage: bytes) -> SnapshotReader:
+        """Open a staged state for sending to a peer."""
+        ...
+
+    def keep(self, stages: set[bytes]) -> None:
+        """Delete all staged states except `stages`."""
+        ...
+
+
+class Machine(Protocol):
+    """The state machine, which applies commands and supports snapshots.
+
+    `stages` are the states that a restore can install. `era` counts replacements of the entire state. `is_restored` is
+    true if the last replacement was a restore rather than a leader's snapshot.
+    """
+
+    stages: Stages
+    era: int
+    is_restored: bool
+
+    @property
+    def applied_index(self) -> int:
+        """Return the index of the last applied entry."""
+        ...
+
+    def members(self) -> bytes | None:
+        """Return the latest applied configuration."""
+        ...
+
+    def apply(self, index: int, term: int, kind: int, payload: bytes) -> None:
+        """Apply the next entry. Any exception other than StoreFull stops the node."""
+        ...
+
+    def open_snapshot(self) -> SnapshotReader:
+        """Open a snapshot of the current state, which stays unchanged while it is read."""
+        ...
+
+    def begin_snapshot(self, index: int, term: int) -> SnapshotWriter:
+        """Prepare to receive the snapshot at `index`."""
+        ...
+
+
+class Duties(Protocol):
+    """The callbacks that pysyncobj invokes synchronously while it runs."""
+
+    def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+        """Send a RequestVote with the index and term of this node's last entry."""
+        ...
+
+    def give_vote(self, peer: str, term: int) -> None:
+        """Grant this node's vote to a candidate."""
+        ...
+
+    def send_round(self) -> None:
+        """Send each follower its missing entries or a heartbeat."""
+        ...
+
+    def apply_committed(self) -> None:
+        """Apply the entries that are committed and durable."""
+        ...
+
+    def began_election(self) -> None:
+        """Record that this node has durably voted for itself."""
+        ...
+
+    def began_term(self) -> None:
+        """Initialize the leader's state after an election, just before the term's first entry is appended."""
+        ...
+
+    def won_office(self) -> None:
+        """Record that this node became leader."""
+        ...
+
+    def lost_office(self) -> None:
+        """Record that this node lost leadership."""
+        ...
+
+
+@dataclass(slots=True, kw_only=True)
+class Place:
+    """The context in which a node's consensus runs.
+
+    `random` returns a number in [0, 1). `rescued` is called once the configuration in `rescue` is no longer needed.
+    """
+
+    name: str
+    journal: RaftJournal
+    machine: Machine
+    network: Network
+    timings: Timings
+    random: Callable[[], float]
+    space: Space = field(default_factory=Space)
+    stats: Stats = field(default_factory=Stats)
+    pace: Pace = field(default_factory=Pace)
+    rescue: Rescue | None = None
+    rescued: Callable[[], None] = lambda: None
+    corrections: Corrections = ALL_CORRECTIONS
+    events: RaftEvents = field(init=False)
+
+    def __post_init__(self) -> None:
+        """Create this node's event logger."""
+        self.events = RaftEvents(self.name, now)

@@ -1,0 +1,386 @@
+"""The Raft log as the consensus core sees it: an in-memory list, backed by a journal that is synced afterwards.
+
+Appending never blocks. The driver collects the unwritten entries (`take`), writes and syncs them, on a thread if the
+disk is slow (`write`), and reports completion (`written`). Until then `durable_index` lags, and those entries must not
+be acknowledged. The camel-case methods are the interface that pysyncobj calls.
+"""
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple, Protocol, overload
+
+from strongroom_cluster.errors import ClusterError, JournalFull
+from strongroom_cluster.journal import Entry
+from strongroom_cluster.raft.disk.ballot import Ballot
+from strongroom_cluster.raft.disk.watermark import Acknowledged, End, Mark, MemoryMark
+from strongroom_cluster.raft.messages import KIND_MEMBERS, KIND_NOTHING, KIND_RESTORE, LogEntry
+
+# Entries retained in memory for slightly lagging followers; those further behind get a snapshot. 10,000 is Vault's
+# default for `trailing_logs`.
+TRAILING_ENTRIES: Final = 10_000
+TRAILING_BYTES: Final = 64 << 20
+
+
+_ADVICE: Final = (
+    "acknowledged entries are missing, so the node does not start; remove it from its cluster and let it rejoin with an"
+    " empty folder"
+)
+
+
+# Placeholder for a vote that this node may have cast but has no record of. No node has this ID.
+_SPENT: Final = "?"
+
+
+class LogDiverged(ClusterError):
+    """An operation would lose committed entries. The node must stop."""
+
+
+class Storage(Protocol):
+    """The underlying durable log. Its methods never run concurrently, but may run on another thread."""
+
+    @property
+    def first_index(self) -> int:
+        """Return the index of the oldest entry, or of the next entry if the log is empty."""
+        ...
+
+    @property
+    def last_index(self) -> int:
+        """Return the index of the last entry, or the index before the next entry if the log is empty."""
+        ...
+
+    def append(self, index: int, term: int, data: bytes) -> None:
+        """Queue an entry for the next sync. If this raises JournalFull, the entries queued earlier are synced."""
+        ...
+
+    def truncate_after(self, index: int) -> None:
+        """Durably delete all entries after `index`."""
+        ...
+
+    def reset(self, index: int) -> None:
+        """Delete all entries. The next entry has index `index` + 1."""
+        ...
+
+    def sync(self) -> None:
+        """Make all appended entries durable. If this raises JournalFull, none of them is in the log."""
+        ...
+
+    def replay(self, after: int) -> Iterator[Entry]:
+        """Iterate over the entries after index `after`, in order."""
+        ...
+
+    def close(self) -> None:
+        """Close the files."""
+        ...
+
+
+class Write(NamedTuple):
+    """A batch of ordered journal steps. Each is an entry to append or an index to truncate after."""
+
+    steps: list[LogEntry | int]
+    last_index: int
+
+
+class RaftJournal:
+    """One node's Raft log. `base` is the (index, term) of the last entry that the state machine has applied."""
+
+    def __init__(
+        self,
+        storage: Storage,
+        ballot: Ballot,
+        base: tuple[int, int] = (0, 0),
+        *,
+        mark: Mark | None = None,
+        trailing_entries: int = TRAILING_ENTRIES,
+    ) -> None:
+        self._storage = storage
+        self._trailing_entries = trailing_entries
+        self._ballot = ballot
+        self._term, self._vote = ballot.load()
+        self._entries: list[LogEntry] = []
+        self._bytes = 0
+        self._members: list[tuple[int, bytes]] = []
+        # Unapplied restore entries: their index and stage ID.
+        self.restores: list[tuple[int, bytes]] = []
+        self._steps: list[LogEntry | int] = []
+        self._undone: list[LogEntry | int] = []  # steps that the last write had no space for
+        self._writing_last = -1
+        self.is_full = False  # whether the last write ran out of space
+        self.commit_index = base[0]
+        self._load(base)
+        self.durable_index = self.last_index
+        self.acknowledged = Acknowledged(mark or MemoryMark(), self.end)
+        self._distrust_vote(max(self.acknowledged.term, self.last_term))
+
+    def _load(self, base: tuple[int, int]) -> None:
+        """Read the trailing entries. Raises LogDiverged if the journal ends before the state machine."""
+        index, term = base
+        if self._storage.last_index < index:
+            raise LogDiverged(f"the journal ends at {self._storage.last_index}, but {index} is applied: {_ADVICE}")
+        first = max(self._storage.first_index, index - self._trailing_entries)
+        if first > index + 1:
+            raise LogDiverged(f"the journal begins at {first}, but only {index} is applied: {_ADVICE}")
+        if first == 1 or first == index + 1:
+            self._entries.append((bytes([KIND_NOTHING]), first - 1, 0 if first == 1 else term))
+        for entry in self._storage.replay(first - 1):
+            self._add_to_memory((entry.data, entry.index, entry.term))
+        applied = [restored for restored, _ in self.restores if restored <= index]
+        if applied:
+            self.restored_at(applied[-1])
+
+    def _distrust_vote(self, term: int) -> None:
+        """Treat the vote in `term` as already cast if the ballot is older than a term that this node has been in."""
+        if self._term < term:
+            self.setCurrentTerm(term, _SPENT)
+
+    # Interface for the core
+
+    @property
+    def base_index(self) -> int:
+        """Return the index of the oldest entry in memory. Only later entries can be replicated."""
+        return self._entries[0][1]
+
+    @property
+    def last_index(self) -> int:
+        """Return the index of the last entry."""
+        return self._entries[-1][1]
+
+    @property
+    def last_term(self) -> int:
+        """Return the term of the last entry."""
+        return self._entries[-1][2]
+
+    @property
+    def end(self) -> End:
+        """Return the term and index of the last entry."""
+        return End(self.last_term, self.last_index)
+
+    @property
+    def is_dirty(self) -> bool:
+        """Return whether there are unwritten steps for `take`."""
+        return bool(self._steps)
+
+    @property
+    def is_writing(self) -> bool:
+        """Return whether a write has been taken but not yet reported as `written`."""
+        return self._writing_last >= 0
+
+    def term_at(self, index: int) -> int | None:
+        """Return the term of an entry, or None if the entry is not in memory."""
+        at = index - self._entries[0][1]
+        return self._entries[at][2] if 0 <= at < len(self._entries) else None
+
+    def entry_at(self, index: int) -> LogEntry:
+        """Return an entry, which must be in memory."""
+        return self._entries[index - self._entries[0][1]]
+
+    def entries_from(self, index: int, bytes_max: int, entries_max: int) -> tuple[LogEntry, ...]:
+        """Return the entries from `index` that fit the limits. The first entry may exceed `bytes_max`."""
+        at = index - self._entries[0][1]
+        found: list[LogEntry] = []
+        size = 0
+        for entry in self._entries[at : at + entries_max]:
+            size += len(entry[0])
+            if found and size > bytes_max:
+                break
+            found.append(entry)
+        return tuple(found)
+
+    @property
+    def newest_members(self) -> tuple[int, bytes] | None:
+        """Return the index and encoding of the latest configuration, or None if the in-memory log has none."""
+        return self._members[-1] if self._members else None
+
+    @property
+    def members_index(self) -> int:
+        """Return the index of the latest configuration in the log, or 0 if there is none."""
+        return self._members[-1][0] if self._members else 0
+
+    def trim(self, applied_index: int) -> None:
+        """Evict applied entries that no follower should need from memory."""
+        if len(self._entries) < 2 * self._trailing_entries and self._bytes < 2 * TRAILING_BYTES:
+            return
+        at, size = 0, self._bytes
+        end = applied_index - self._entries[0][1]
+        while at < end and (len(self._entries) - at > self._trailing_entries or size > TRAILING_BYTES):
+            size -= len(self._entries[at][0])
+            at += 1
+        self.deleteEntriesTo(at)
+
+    def restored_at(self, index: int) -> None:
+        """Evict the entries before an applied restore.
+
+        They lead to a different state, so followers must not get them.
+        """
+        self.restores = [pair for pair in self.restores if pair[0] > index]
+        self.deleteEntriesTo(index - self.base_index)
+
+    def restart_at(self, index: int, term: int) -> None:
+        """Reset the log to continue after a durable snapshot. No write may be in progress."""
+        if self.is_writing:
+            raise LogDiverged("the journal cannot begin anew while it is written")
+        self._steps.clear()
+        self.is_full = False
+        self._storage.reset(index)
+        self._entries = [(bytes([KIND_NOTHING]), index, term)]
+        self.acknowledged.restart(self.end)
+        self._bytes = 0
+        self._members.clear()
+        self.restores.clear()
+        self.commit_index = self.durable_index = index
+
+    def forget_unwritten(self) -> None:
+        """Discard the entries that are neither durable nor known to be committed."""
+        keep = max(self.durable_index, self.commit_index)
+        if self.last_index > keep >= self.base_index:
+            self.deleteEntriesFrom(keep + 1 - self.base_index)
+
+    # Writing
+
+    def take(self) -> Write:
+        """Return the unwritten steps. Call `written` before calling this again."""
+        steps, self._steps = self._steps, []
+        self._writing_last = self.last_index
+        return Write(steps, self.last_index)
+
+    def write(self, work: Write) -> None:
+        """Write and sync the steps for which there is space. May run on another thread.
+
+        The journal must not be used after an OSError.
+        """
+        storage, steps = self._storage, work.steps
+        done = 0  # number of durable steps
+        try:
+            for position, step in enumerate(steps):
+                if isinstance(step, int):
+                    storage.sync()
+                    done = position
+                    self.acknowledged.cut(step)
+                    storage.truncate_after(step)
+                    done = position + 1
+                else:
+                    storage.append(step[1], step[2], step[0])
+            storage.sync()
+            done = len(steps)
+        except JournalFull:
+            while not isinstance(step := steps[done], int) and step[1] <= storage.last_index:
+                done += 1
+            self._undone = steps[done:]
+        newest = next((step for step in reversed(steps[:done]) if not isinstance(step, int)), None)
+        if newest is not None:
+            self.acknowledged.add(End(newest[2], newest[1]))
+
+    def written(self) -> None:
+        """Mark the taken entries as durable, except those truncated in the meantime or left unwritten by a full disk.
+
+        Unwritten steps are requeued ahead of all later ones.
+        """
+        undone, self._undone = self._undone, []
+        self.is_full = bool(undone)
+        reached = self._writing_last
+        if undone:
+            reached = min(reached, *(step if isinstance(step, int) else step[1] - 1 for step in undone))
+            later, self._steps = self._steps, undone
+            for step in later:
+                self._queue_step(step)
+        self.durable_index = max(self.durable_index, reached)
+        self._writing_last = -1
+        if self.acknowledged.is_missing:
+            self.acknowledged.look(End(self.entry_at(self.durable_index)[2], self.durable_index))
+
+    def _queue_step(self, step: LogEntry | int) -> None:
+        """Queue a step. A truncation also drops the queued entries that it would delete."""
+        if isinstance(step, int):
+            while self._steps and not isinstance(last := self._steps[-1], int) and last[1] > step:
+                self._steps.pop()
+        self._steps.append(step)
+
+    def _add_to_memory(self, entry: LogEntry) -> None:
+        self._entries.append(entry)
+        self._bytes += len(entry[0])
+        if entry[0][0] == KIND_MEMBERS:
+            self._members.append((entry[1], entry[0][1:]))
+        elif entry[0][0] == KIND_RESTORE:
+            self.restores.append((entry[1], entry[0][1:]))
+
+    # Interface for pysyncobj
+
+    def add(self, command: bytes, idx: int, term: int) -> None:
+        """Append an entry."""
+        if idx != self.last_index + 1:
+            raise LogDiverged(f"entry {idx} does not follow {self.last_index}")
+        entry = (command, idx, term)
+        self._add_to_memory(entry)
+        self._queue_step(entry)
+
+    def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
+        """Truncate the log at a list position. Raises LogDiverged if that would delete a committed entry."""
+        index = self._entries[entryFrom][1]
+        if index <= self.commit_index or entryFrom == 0:
+            raise LogDiverged(f"a leader overwrites entry {index}, but all up to {self.commit_index} is committed")
+        self._bytes -= sum(len(entry[0]) for entry in self._entries[entryFrom:])
+        del self._entries[entryFrom:]
+        while self._members and self._members[-1][0] >= index:
+            self._members.pop()
+        while self.restores and self.restores[-1][0] >= index:
+            self.restores.pop()
+        self.durable_index = min(self.durable_index, index - 1)
+        self._writing_last = min(self._writing_last, index - 1) if self._writing_last >= 0 else -1
+        self._queue_step(index - 1)
+
+    def deleteEntriesTo(self, entryTo: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
+        """Evict the oldest entries from memory. The checkpointer compacts the files."""
+        self._bytes -= sum(len(entry[0]) for entry in self._entries[:entryTo])
+        del self._entries[:entryTo]
+        keep = [pair for pair in self._members if pair[0] <= self.commit_index][-1:]
+        self._members = keep + [pair for pair in self._members if pair[0] > self.commit_index]
+
+    def clear(self) -> None:
+        """Raise LogDiverged: only a snapshot may replace the log, through `restart_at`."""
+        raise LogDiverged("the log was to be cleared")
+
+    @overload
+    def __getitem__(self, item: int) -> LogEntry: ...
+
+    @overload
+    def __getitem__(self, item: slice) -> list[LogEntry]: ...
+
+    def __getitem__(self, item: int | slice) -> LogEntry | list[LogEntry]:
+        """Return entries by their position in memory."""
+        return self._entries[item]
+
+    def __len__(self) -> int:
+        """Return the number of entries in memory."""
+        return len(self._entries)
+
+    def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
+        """Record the commit index for the truncation guard. Raft does not require it to be durable."""
+        self.commit_index = max(self.commit_index, raftCommitIndex)
+
+    def getRaftCommitIndex(self) -> int:  # noqa: N802  -- pysyncobj's name
+        """Return the commit index. It starts at the applied index and advances as the leader reports more."""
+        return self.commit_index
+
+    def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:  # noqa: N802, N803  -- pysyncobj's name
+        """Persist the term and vote before any message that depends on them is sent. Raises JournalFull."""
+        if (term, votedForNodeId) != (self._term, self._vote):
+            self._ballot.save(term, votedForNodeId)
+            self.acknowledged.save_term(term)
+            self._term, self._vote = term, votedForNodeId
+
+    def getCurrentTerm(self) -> int:  # noqa: N802  -- pysyncobj's name
+        """Return the latest term that this node has seen."""
+        return self._term
+
+    def getVotedForNodeId(self) -> str | None:  # noqa: N802  -- pysyncobj's name
+        """Return the candidate that this node voted for in the current term."""
+        return self._vote
+
+    def onOneSecondTimer(self) -> None:  # noqa: N802  -- pysyncobj's name
+        """Do nothing: this journal has no periodic work."""
+
+    def _destroy(self) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the files. Idempotent."""
+        self._storage.close()
+        self.acknowledged.close()

@@ -1,0 +1,79 @@
+"""Journal writes: on the event loop while the disk is fast and syncs are frequent, otherwise on a thread."""
+
+import asyncio
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.core import Core
+from strongroom_cluster.raft.disk.journal import RaftJournal, Write
+from strongroom_cluster.raft.events import Event
+from strongroom_cluster.raft.timeouts import PAUSE_SECONDS, SLOW_SYNC_SECONDS
+
+
+class JournalWriter:
+    """Performs the consensus core's journal writes and reports their completion."""
+
+    def __init__(self, place: Place, core: Core) -> None:
+        self._place = place
+        self._core = core
+        self._synced_at = 0.0
+        self._syncing: asyncio.Future[float] | None = None
+        self._executor: ThreadPoolExecutor | None = None
+
+    def write(self) -> None:
+        """Write and sync the pending entries."""
+        work = self._core.next_write()
+        if work is None:
+            return
+        self._place.stats.sync_entries.observe(len(work.steps))
+        began, before = now(), self._synced_at
+        self._synced_at = began
+        if not self._place.pace.is_slow and began - before < PAUSE_SECONDS:
+            try:
+                self._record_sync_duration(_write_timed(self._place.journal, work))
+            except Exception as error:  # noqa: BLE001  -- the state of the disk is now unknown
+                self._core.fail(error)
+            else:
+                self._core.synced()
+            return
+        if self._executor is None:
+            self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
+        loop = asyncio.get_running_loop()
+        self._syncing = loop.run_in_executor(self._executor, _write_timed, self._place.journal, work)
+        self._syncing.add_done_callback(self._on_sync_done)
+
+    def _on_sync_done(self, syncing: asyncio.Future[float]) -> None:
+        self._syncing = None
+        error = syncing.exception()
+        if error is not None:
+            self._core.fail(error)
+        else:
+            self._record_sync_duration(syncing.result())
+            self._core.synced()
+
+    def _record_sync_duration(self, seconds: float) -> None:
+        self._place.pace.note(seconds)
+        self._place.stats.sync_seconds.observe(seconds)
+        if seconds > SLOW_SYNC_SECONDS:
+            self._place.events.log(Event.DISK_SLOW, seconds=round(seconds, 3))
+
+    async def finish(self) -> None:
+        """Wait for the background write to complete."""
+        if self._syncing is not None:
+            await asyncio.wait([self._syncing])
+            await asyncio.sleep(0)
+
+    def close(self) -> None:
+        """Stop the background thread. Idempotent."""
+        if self._executor is not None:
+            self._executor.shutdown(wait=True)
+            self._executor = None
+
+
+def _write_timed(journal: RaftJournal, work: Write) -> float:
+    """Perform a journal write and return its duration in seconds."""
+    began = time.perf_counter()
+    journal.write(work)
+    return time.perf_counter() - began

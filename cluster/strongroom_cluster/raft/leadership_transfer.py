@@ -1,0 +1,64 @@
+"""Leadership transfer to another voter, which then does not have to wait for an election timeout."""
+
+from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.raft import messages as wire
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.configuration import Configuration
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.disk.space import Room
+from strongroom_cluster.raft.events import Event
+from strongroom_cluster.raft.syncobj import Library
+
+
+class Handover:
+    """The leadership transfer in progress, if any. `successor` is its target."""
+
+    def __init__(self, place: Place, raft: Library, configuration: Configuration) -> None:
+        self._place = place
+        self._raft = raft
+        self._configuration = configuration
+        self.successor: str | None = None
+        self._began = 0.0
+
+    def begin(self, target: str | None, reason: str) -> str:
+        """Choose and return the target, by default the most up-to-date voter. Raises ProposalRefused."""
+        if not self._raft.is_settled:
+            raise ProposalRefused("this node does not lead")
+        members, connected = self._configuration.members, self._configuration.connected
+        voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
+        # A leader that is short of disk space needs a successor with plenty.
+        worst = Room.LOW if self._place.space.room is Room.PLENTY else Room.PLENTY
+        able = sorted(name for name, peer in voters.items() if name in connected and peer.room <= worst)
+        candidates = [name for name in able if target in {None, name}]
+        if not candidates:
+            raise ProposalRefused("no voter is connected that could take over and has space")
+        chosen = max(candidates, key=lambda name: voters[name].acked)
+        self._place.events.log(Event.HANDS_OVER, peer=chosen, term=self._raft.term, reason=reason)
+        self.successor = chosen
+        self._began = now()
+        return chosen
+
+    def go_on(self, moment: float) -> None:
+        """Send TimeoutNow once the target has the entire log.
+
+        Abort if it cannot take over or the transfer times out.
+        """
+        successor = self.successor
+        if successor is None:
+            return
+        progress = self._configuration.progress.get(successor)
+        deadline = self._began + self._place.timings.transfer_seconds_max
+        if progress is None or progress.is_full or moment >= deadline:
+            self.successor = None
+            self._place.events.log(Event.NOT_HANDED_OVER, peer=successor, term=self._raft.term)
+        elif progress.acked == self._place.journal.last_index:
+            self._place.network.send(successor, wire.TimeoutNow(self._raft.term))
+
+    def end(self) -> None:
+        """Clear the transfer in progress."""
+        self.successor = None
+
+    def note_lost(self) -> None:
+        """Record the duration of the transfer when this node loses leadership."""
+        if self.successor is not None:
+            self._place.stats.handover_seconds.observe(now() - self._began)

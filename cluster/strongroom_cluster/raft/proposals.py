@@ -1,0 +1,74 @@
+"""This node's in-flight proposals. Each is resolved exactly once, at the latest at its deadline."""
+
+import asyncio
+from collections import deque
+from typing import Final, NamedTuple
+
+from strongroom_cluster.errors import ProposalRefused, ProposalUndecided, ProposalUnknown
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.core import Core
+from strongroom_cluster.raft.timeouts import FULL_SECONDS
+
+# Group commit keeps one proposal in flight. Exceeding this limit means that a caller does not wait for results.
+FLIGHT_MAX: Final = 256
+
+
+class _Proposal(NamedTuple):
+    deadline: float
+    at: int
+    acknowledged: asyncio.Future[int]
+
+
+class Flight:
+    """The unresolved proposals, oldest first."""
+
+    def __init__(self, place: Place, core: Core) -> None:
+        self._place = place
+        self._core = core
+        self._proposals: deque[_Proposal] = deque()
+
+    @property
+    def is_full(self) -> bool:
+        """Return whether the limit of in-flight proposals is reached."""
+        return len(self._proposals) >= FLIGHT_MAX
+
+    def add(self, index: int, acknowledged: asyncio.Future[int]) -> None:
+        """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first."""
+        self._proposals.append(_Proposal(now() + self._place.timings.commit_seconds_max, index, acknowledged))
+
+    def forget_settled(self) -> None:
+        """Drop resolved proposals up to the first unresolved one."""
+        while self._proposals and self._proposals[0].acknowledged.done():
+            self._proposals.popleft()
+
+    def expire(self, moment: float, *, is_full: bool) -> None:
+        """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
+        if is_full:
+            moment += self._place.timings.commit_seconds_max - FULL_SECONDS
+        flight = self._proposals
+        while flight and (flight[0].acknowledged.done() or flight[0].deadline <= moment):
+            proposal = flight.popleft()
+            if not proposal.acknowledged.done():
+                # Later transactions would not see this proposal, yet it may still commit before them.
+                self._place.stats.undecided += 1
+                self._core.give_up(proposal.at)
+                proposal.acknowledged.set_exception(ProposalUndecided("no majority answered in time"))
+
+    def lose(self, error: type[ProposalUnknown], reason: str) -> None:
+        """Fail all proposals with `error`, because this node will not learn their outcome."""
+        flight, self._proposals = self._proposals, deque()
+        for proposal in flight:
+            if not proposal.acknowledged.done():
+                self._place.stats.undecided += 1
+                proposal.acknowledged.set_exception(error(reason))
+
+
+def settle(acknowledged: asyncio.Future[int], index: int | None) -> None:
+    """Resolve a proposal with its index, or reject it if `index` is None because it was overwritten."""
+    if acknowledged.done():
+        return
+    if index is None:
+        acknowledged.set_exception(ProposalRefused("another leader's entry took the place of this one"))
+    else:
+        acknowledged.set_result(index)

@@ -1,0 +1,1 @@
+"""Linearizable reads with Raft's ReadIndex protocol."""

@@ -1,0 +1,55 @@
+"""Read index batching: all requests in one event loop iteration share one read index."""
+
+import asyncio
+from functools import partial
+
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.core import Core
+
+
+class ReadQuestions:
+    """Batches the requests that need a read index and obtains one from the consensus core."""
+
+    def __init__(self, place: Place, core: Core) -> None:
+        self._stats = place.stats
+        self._core = core
+        self._readers: list[asyncio.Future[int | None]] | None = None
+        self._sending: asyncio.Handle | None = None
+
+    def ask(self) -> "asyncio.Future[int | None]":
+        """Join the current batch and return a future for its read index, which is None if none is available."""
+        loop = asyncio.get_running_loop()
+        answered: asyncio.Future[int | None] = loop.create_future()
+        if self._readers is not None:
+            self._readers.append(answered)
+        else:
+            self._readers = [answered]
+            self._sending = loop.call_soon(self._send)
+            self._core.read(partial(self._resolve_batch, now(), self._readers))  # may call back immediately
+        return answered
+
+    def close(self) -> None:
+        """Close the current batch: the core may now send its request at any time, so later reads must not share it."""
+        self._readers = None
+
+    def end(self) -> None:
+        """Cancel the pending send because the node is stopping. Reads after a restart begin a new batch."""
+        self.close()
+        if self._sending is not None:
+            self._sending.cancel()
+
+    def _send(self) -> None:
+        self.close()
+        self._core.ask()
+
+    def _resolve_batch(self, began: float, readers: list[asyncio.Future[int | None]], index: int | None) -> None:
+        if readers is self._readers:
+            self._readers = None
+        if index is None:
+            self._stats.reads_refused += len(readers)
+        else:
+            self._stats.read_seconds.observe(now() - began)
+        for answered in readers:
+            if not answered.done():
+                answered.set_result(index)

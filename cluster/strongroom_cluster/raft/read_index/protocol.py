@@ -1,0 +1,158 @@
+"""The ReadIndex protocol: the leader confirms its leadership, and followers query it, once per batch of reads.
+
+These messages are most of the traffic between writes, so they are handled on arrival, without a pump.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+from strongroom_cluster.raft import messages as wire
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.configuration import Configuration
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.read_index.queues import Answer, FollowerReads
+from strongroom_cluster.raft.replication.follower import Following
+from strongroom_cluster.raft.replication.leader import Followers
+from strongroom_cluster.raft.syncobj import Library
+
+# The largest number of voters of which the leader and one follower are a majority.
+_PAIR_DECIDES: Final = 3
+
+
+class ReadIndexes:
+    """Obtains read indexes for this node's own reads and for those of its followers."""
+
+    def __init__(
+        self,
+        place: Place,
+        raft: Library,
+        configuration: Configuration,
+        *,
+        followers: Followers,
+        following: Following,
+        asked: FollowerReads,
+        wake: Callable[[], None],
+    ) -> None:
+        self._place = place
+        self._raft = raft
+        self._configuration = configuration
+        self._followers = followers
+        self._following = following
+        self._proved = followers.reads  # reads waiting for a heartbeat round
+        self._asked = asked  # reads waiting for the leader's response
+        self._wake = wake
+
+    def read(self, answer: Answer) -> None:
+        """Request a read index. `answer` receives it once it is applied locally, or None on failure.
+
+        Call `seek` soon afterwards, once for all pending reads.
+        """
+        deadline = now() + self._place.timings.read_seconds_max
+        if self._configuration.is_removed or self._configuration.is_excluded:
+            answer(None)
+        elif self._raft.is_leader:
+            self._proved.add(answer, deadline)
+        else:
+            self._asked.add(answer, deadline)
+
+    def seek(self, moment: float) -> None:
+        """Send the messages that pending reads need, unless a request is already in flight."""
+        if not self._raft.is_leader:
+            self._request_read_index(moment)
+        elif self._proved.needs_round and not self._proved.is_under_way and self._raft.is_settled:
+            self._confirm_leadership(moment)
+
+    def refuse_misplaced(self) -> None:
+        """Fail the reads that were queued for this node's previous role."""
+        if self._raft.is_leader:
+            self._asked.refuse_all()
+        else:
+            self._proved.refuse_all()
+
+    def refuse_all(self) -> None:
+        """Fail all pending reads."""
+        self._proved.refuse_all()
+        self._asked.refuse_all()
+
+    def expire(self, moment: float) -> None:
+        """Fail the reads that are past their deadline."""
+        self._proved.expire(moment)
+        self._asked.expire(moment)
+
+    def _confirm_leadership(self, moment: float) -> None:
+        """Confirm leadership for pending reads by contacting only as many followers as a quorum needs.
+
+        The followers that responded most recently are chosen. If one does not respond, the next heartbeat reaches all.
+        """
+        fresh = moment - 2 * self._place.timings.heartbeat_seconds
+        voters, progress = self._configuration.members.voters, self._configuration.progress
+        able = [
+            (self._raft.answered_at(name, 0.0), name)
+            for name in voters
+            if name in self._configuration.connected and progress[name].snapshot is None
+        ]
+        needed = len(voters) // 2
+        witnesses = sorted(pair for pair in able if pair[0] >= fresh)[-needed:]
+        if len(witnesses) < needed:
+            self._raft.send_entries()
+            return
+        self._followers.begin_round()
+        for _, name in witnesses:
+            self._followers.send_entries(name, progress[name])
+
+    def _request_read_index(self, moment: float) -> None:
+        """Request a read index from the leader if any read is waiting for one."""
+        leader = self._raft.leader
+        if self._asked.is_idle or leader is None or leader == self._place.name:
+            return
+        number = self._asked.next_question(moment, self._place.timings.election_seconds_min)
+        if number:
+            self._place.network.send(leader, wire.ReadRequest(self._raft.term, number))
+
+    # Messages
+
+    def take(self, peer: str, message: wire.Message) -> bool:
+        """Handle a message on the fast path if it affects only pending reads. Return whether it was handled.
+
+        Between writes, all messages qualify. They skip the pump, which would be a third of the cost of a read.
+        """
+        match message:
+            case wire.ReadRequest(term, number):
+                self._on_request(peer, term, number)
+            case wire.ReadReply(term, number, index):
+                self._on_reply(term, number, index)
+            case wire.Append(entries=()):
+                return self._following.on_heartbeat(peer, message)
+            case wire.Ack():
+                return self._followers.on_echo(peer, message)
+            case _:
+                return False
+        return True
+
+    def _on_request(self, peer: str, term: int, number: int) -> None:
+        """Respond to a follower's read index request.
+
+        The request itself proves that its sender was in this term after its reads arrived. If the sender and this node
+        form a quorum, no other node was leader at that time. Otherwise a heartbeat round is needed, as for local reads.
+        """
+        raft, members, send = self._raft, self._configuration.members, self._place.network.send
+        if peer not in members or not raft.is_leader or term != raft.term:
+            send(peer, wire.ReadReply(raft.term, number, 0))
+        elif (
+            raft.is_settled
+            and peer in members.voters
+            and self._place.name in members.voters
+            and len(members.voters) <= _PAIR_DECIDES
+        ):
+            send(peer, wire.ReadReply(term, number, raft.commit_index))
+        else:
+            self.read(lambda index: send(peer, wire.ReadReply(term, number, index or 0)))
+
+    def _on_reply(self, term: int, number: int, index: int) -> None:
+        """Handle the leader's read index. It also advances the commit index, without waiting for AppendEntries."""
+        raft, verified = self._raft, self._following.verified
+        if term == verified[0] == raft.term and raft.commit_index < index <= verified[1]:
+            raft.learn_commit(index)
+            self._wake()
+        self._asked.learn(number, index)
+        self._asked.settle(raft.applied_index)

@@ -1,0 +1,1 @@
+"""Log replication with AppendEntries, on the leader and on followers."""

@@ -1,0 +1,119 @@
+"""The follower's side of log replication: accept entries from the leader and acknowledge them once durable."""
+
+from msgspec import structs
+
+from strongroom_cluster.raft import messages as wire
+from strongroom_cluster.raft.configuration import Configuration
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.elections import Elections
+from strongroom_cluster.raft.events import Event
+from strongroom_cluster.raft.read_index.queues import FollowerReads
+from strongroom_cluster.raft.replication.log_matching import OwedAck, match
+from strongroom_cluster.raft.restore.coordinator import Restoration
+from strongroom_cluster.raft.syncobj import Library
+
+
+class Following:
+    """The follower role. `verified` is a term and the index up to which this log matches that term's leader."""
+
+    def __init__(
+        self,
+        place: Place,
+        raft: Library,
+        configuration: Configuration,
+        *,
+        elections: Elections,
+        restoration: Restoration,
+        reads: FollowerReads,
+        owed: OwedAck,
+    ) -> None:
+        self._place = place
+        self._raft = raft
+        self._configuration = configuration
+        self._elections = elections
+        self._restoration = restoration
+        self._reads = reads
+        self._owed = owed
+        self.verified = (0, 0)
+
+    def hear_leader(self, peer: str, term: int, number: int) -> bool:
+        """Return whether to accept a leader's message, adopting a newer term. Send a stale leader the current term."""
+        raft = self._raft
+        if term < raft.term:
+            self._place.network.send(peer, wire.Ack(raft.term, 0, is_success=False, round=number))
+            return False
+        if term > raft.term and not self._elections.enter(term):
+            self._elections.hear_leader()  # the term cannot be persisted, but the leader is alive
+            return False
+        self._elections.hear_leader()
+        if raft.leader != peer or term != raft.term or raft.is_leader:
+            self._place.stats.followed += 1
+            self._place.events.log(Event.FOLLOWS, peer=peer, term=term)
+            self._reads.ask_again()
+        return True
+
+    def on_append(self, peer: str, message: wire.Append) -> None:
+        """Handle AppendEntries: append the entries that pass the consistency check."""
+        if not self.hear_leader(peer, message.term, message.round):
+            return
+        place, raft = self._place, self._raft
+        message = self._restoration.admit(peer, message)
+        if place.space.is_full and message.entries:
+            # The entries would only pile up in memory. The leader resends them.
+            message = structs.replace(message, entries=())
+        is_strict = place.corrections.truncates_conflicts_only
+        verdict = match(place.journal, message, truncates_conflicts_only=is_strict)
+        if verdict.verified is None:
+            # Do only what pysyncobj does for any message from a leader: adopt its term and follow it.
+            raft.take_entries(peer, message.term)
+            self._send_ack(peer, verdict.wanted, message.round, is_success=False)
+            return
+        commit = min(message.commit, verdict.verified)
+        if verdict.truncates:
+            first, last = verdict.previous_index + 1, place.journal.last_index
+            place.events.log(Event.CONFLICT, peer=peer, term=message.term, first=first, last=last)
+        if verdict.entries or verdict.truncates:
+            behind = (verdict.previous_index, verdict.previous_term)
+            raft.take_entries(peer, message.term, commit, behind, verdict.entries)
+        else:
+            raft.take_entries(peer, message.term, commit)
+        self._configuration.adopt()
+        self._acknowledge_append(peer, verdict.verified, message)
+
+    def on_heartbeat(self, peer: str, message: wire.Append) -> bool:
+        """Handle a heartbeat on the fast path if it carries nothing new. Return whether it was handled."""
+        raft = self._raft
+        if message.term != raft.term or raft.leader != peer or message.commit > raft.commit_index:
+            return False
+        if self.verified != (message.term, message.previous_index):
+            return False
+        self._elections.hear_leader()
+        raft.postpone_election()
+        self._send_ack(peer, min(message.previous_index, self._place.journal.durable_index) + 1, message.round)
+        return True
+
+    def _acknowledge_append(self, peer: str, verified: int, message: wire.Append) -> None:
+        """Acknowledge a heartbeat immediately with the durable index, and entries once they are durable."""
+        term = self._raft.term
+        self.verified = max(self.verified, (term, verified))
+        durable = self._place.journal.durable_index
+        if verified <= durable or not message.entries:
+            self._send_ack(peer, min(verified, durable) + 1, message.round)
+        else:
+            self._owed.owe(peer, term, verified, message.round)
+
+    def pay_ack(self) -> None:
+        """Send the deferred acknowledgment after a journal sync."""
+        if self._owed.due is None:
+            return
+        peer, term, verified, number = self._owed.due
+        durable = self._place.journal.durable_index
+        if term != self._raft.term or verified <= durable:
+            self._owed.drop()
+        if term == self._raft.term:
+            self._send_ack(peer, min(verified, durable) + 1, number)
+
+    def _send_ack(self, peer: str, next_index: int, number: int, *, is_success: bool = True) -> None:
+        """Respond to AppendEntries with the index after the matching durable entries, or the index to resend from."""
+        room = self._place.space.room
+        self._place.network.send(peer, wire.Ack(self._raft.term, next_index, is_success, number, room))

@@ -1,0 +1,174 @@
+"""The leader's side of log replication: send entries to followers and handle their responses."""
+
+from strongroom_cluster.raft import messages as wire
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.configuration import Configuration
+from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.disk.journal import LogDiverged
+from strongroom_cluster.raft.disk.monitor import Disks
+from strongroom_cluster.raft.disk.space import Room
+from strongroom_cluster.raft.read_index.queues import LeaderReads
+from strongroom_cluster.raft.replication.progress import BATCH_BYTES, BATCH_ENTRIES, Progress
+from strongroom_cluster.raft.restore.catchup import Catchup
+from strongroom_cluster.raft.restore.coordinator import Restoration
+from strongroom_cluster.raft.syncobj import Library
+
+
+class Followers:
+    """Replicates the log in numbered rounds. A round that a majority acknowledges also confirms pending reads."""
+
+    def __init__(
+        self,
+        place: Place,
+        raft: Library,
+        configuration: Configuration,
+        *,
+        disks: Disks,
+        catchup: Catchup,
+        restoration: Restoration,
+    ) -> None:
+        self._place = place
+        self._raft = raft
+        self._configuration = configuration
+        self._disks = disks
+        self._catchup = catchup
+        self._restoration = restoration
+        self.reads = LeaderReads()
+        self._round = 0
+        self._sent = (0, 0)  # last index and commit index of the last round
+        self._sent_at = 0.0
+
+    def begin_term(self) -> None:
+        """Reset the record of the last round for a new term."""
+        self._sent = (0, 0)
+
+    def has_news(self, moment: float) -> bool:
+        """Return whether a round is due: immediately for new entries, or after a tick for a new commit index alone."""
+        last_index, commit_index = self._sent
+        if last_index != self._place.journal.last_index:
+            return True
+        return commit_index != self._raft.commit_index and moment >= self._sent_at + self._place.timings.tick_seconds
+
+    def send_round(self) -> None:
+        """Send each follower its missing entries or a heartbeat."""
+        self.begin_round()
+        self._sent = (self._place.journal.last_index, self._raft.commit_index)
+        self._sent_at = now()
+        configuration = self._configuration
+        for peer, progress in configuration.progress.items():
+            if peer in configuration.connected and configuration.may_send(peer):
+                self.send_entries(peer, progress)
+                self._restoration.send(peer, progress, self._round)
+
+    def begin_round(self) -> None:
+        """Start a new round and assign the waiting reads to it."""
+        self._round += 1
+        if self._raft.is_settled:
+            self._place.stats.read_rounds += self.reads.needs_round
+            self.reads.begin(self._raft.commit_index, self._round)
+
+    def send_entries(self, peer: str, progress: Progress) -> None:
+        """Send as many entries as the window allows, or a heartbeat if there are none."""
+        place, raft, journal = self._place, self._raft, self._place.journal
+        if progress.snapshot is not None or progress.next_index <= journal.base_index:
+            self._catchup.send(peer, progress, self._round)
+            return
+        while True:
+            start = progress.next_index
+            entries = journal.entries_from(start, BATCH_BYTES, BATCH_ENTRIES) if progress.may_send else ()
+            entries = self._restoration.sendable(peer, entries)
+            term = journal.term_at(start - 1)
+            if term is None:
+                raise LogDiverged(f"entry {start - 1} for {peer} is not in the log")
+            place.network.send(peer, wire.Append(raft.term, raft.commit_index, start - 1, term, entries, self._round))
+            if not entries:
+                return
+            progress.sent(entries[-1][1], sum(len(entry[0]) for entry in entries))
+            if progress.next_index > journal.last_index or not progress.may_send:
+                return
+
+    def _send_more(self, peer: str, progress: Progress) -> None:
+        """Send more entries after a response, but no heartbeat: those could bounce forever and double each time."""
+        journal = self._place.journal
+        has_more = journal.base_index < progress.next_index <= journal.last_index
+        may_send = progress.may_send and self._configuration.may_send(peer)
+        if has_more and may_send and self._restoration.may_send(peer, progress.next_index):
+            self.send_entries(peer, progress)
+
+    # Responses
+
+    def on_ack(self, peer: str, message: wire.Ack) -> None:
+        """Handle an AppendEntries response, ignoring those from other terms."""
+        is_old = message.term != self._raft.term and self._place.corrections.term_tagged_acks
+        progress = self._configuration.progress.get(peer)
+        if not self._raft.is_leader or is_old or progress is None:
+            return
+        if message.next_index > self._place.journal.last_index + 1:
+            return
+        self._record_status(peer, progress, message.round, message.room)
+        if message.is_success:
+            self._catchup.caught_up(peer, progress)
+            self._advance_match_index(peer, progress, message)
+            self._send_more(peer, progress)
+        elif progress.refuse(message.next_index, message.round, self._round):
+            self._raft.note_durable(peer, progress.acked)  # lower than before if the follower lost entries
+            self._round += 1
+            self._send_more(peer, progress)
+
+    def on_echo(self, peer: str, message: wire.Ack) -> bool:
+        """Handle a response on the fast path if it only confirms leadership. Return whether it was handled.
+
+        That is the case if it acknowledges only committed entries, as the slowest follower's response does, and there
+        is nothing to send to the follower.
+        """
+        progress, raft = self._configuration.progress.get(peer), self._raft
+        if progress is None or not raft.is_leader or message.term != raft.term or not message.is_success:
+            return False
+        if message.next_index > max(progress.acked, raft.commit_index) + 1 or message.room != progress.room:
+            return False
+        if progress.snapshot is not None or progress.next_index <= self._place.journal.last_index:
+            return False
+        self._advance_match_index(peer, progress, message)
+        self._record_response(peer, progress, message.round)
+        return True
+
+    def on_snapshot_ack(self, peer: str, message: wire.SnapshotAck) -> None:
+        """Handle an InstallSnapshot response."""
+        progress = self._configuration.progress.get(peer)
+        if self._raft.is_leader and message.term == self._raft.term and progress is not None:
+            self._record_status(peer, progress, message.round, message.room)
+            self._catchup.on_ack(peer, message)
+
+    def _record_status(self, peer: str, progress: Progress, number: int, room: int) -> None:
+        self._record_response(peer, progress, number)
+        if room != progress.room:
+            self._disks.note_peer(peer, progress, Room.of(room))
+
+    def _record_response(self, peer: str, progress: Progress, number: int) -> None:
+        self._raft.note_answer(peer)
+        if number > progress.round:
+            progress.round = number
+            self.settle_reads()
+
+    def _advance_match_index(self, peer: str, progress: Progress, message: wire.Ack) -> None:
+        """Advance a follower's match index, which the commit rule counts."""
+        progress.accept(message.next_index, message.round)
+        self._raft.note_durable(peer, progress.acked)
+
+    def settle_reads(self) -> None:
+        """Complete the reads whose round a majority has acknowledged."""
+        if not self.reads.is_under_way:
+            return
+        members, progress = self._configuration.members, self._configuration.progress
+        voters = [progress[name].round for name in members.voters if name in progress]
+        needed = len(members.voters) // 2
+        answered = sorted(voters, reverse=True)[needed - 1] if needed else self._round
+        self.reads.settle(answered, self._raft.applied_index)
+
+    def note_contact(self) -> None:
+        """Record the time since each other voter last responded. Called every second on the leader."""
+        moment = now()
+        for name in self._configuration.members.voters:
+            if name != self._place.name:
+                silence = moment - self._raft.answered_at(name, moment)
+                self._place.stats.contact_seconds.observe(silence)

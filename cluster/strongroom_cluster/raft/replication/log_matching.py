@@ -1,0 +1,89 @@
+"""The AppendEntries consistency check on a follower. No I/O.
+
+pysyncobj truncates everything after the previous entry, whether it matches or not, so a delayed message can remove
+acknowledged entries. Here only a real conflict truncates (Raft paper, figure 2, AppendEntries, rules 3 and 4).
+"""
+
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from strongroom_cluster.raft.disk.journal import RaftJournal
+from strongroom_cluster.raft.messages import Append, LogEntry
+
+
+@dataclass(frozen=True, slots=True)
+class Corrections:
+    """Fixes to pysyncobj that a test can disable, to verify that the simulator detects the bugs they prevent."""
+
+    term_tagged_acks: bool = True
+    truncates_conflicts_only: bool = True
+
+
+ALL_CORRECTIONS: Final = Corrections()
+
+
+class OwedAck:
+    """The AppendEntries response that is deferred until the received entries are durable."""
+
+    def __init__(self) -> None:
+        self.due: tuple[str, int, int, int] | None = None  # leader, term, last index to acknowledge, round
+
+    def owe(self, leader: str, term: int, verified: int, number: int) -> None:
+        """Defer a response to the latest round, covering all entries received from this leader in this term."""
+        if self.due is not None and self.due[:2] == (leader, term):
+            verified = max(verified, self.due[2])
+        self.due = (leader, term, verified, number)
+
+    def drop(self) -> None:
+        """Discard the deferred response, for example because it belongs to an earlier term."""
+        self.due = None
+
+
+class Verdict(NamedTuple):
+    """The result of checking an `Append` against the log.
+
+    `verified` is the index up to which this log now matches the leader's. It is None if the consistency check failed;
+    `wanted` is then the index to resend from. `entries` are the new entries that follow `previous_index`.
+    """
+
+    verified: int | None
+    wanted: int = 0
+    previous_index: int = 0
+    previous_term: int = 0
+    entries: tuple[LogEntry, ...] = ()
+    truncates: bool = False
+
+
+def match(journal: RaftJournal, message: Append, *, truncates_conflicts_only: bool = True) -> Verdict:
+    """Check a leader's `Append` against the log."""
+    previous, term, entries = message.previous_index, message.previous_term, message.entries
+    base = journal.base_index
+    if previous < base:
+        # Entries up to the base are committed and therefore match. Only later entries can be new.
+        covered = previous + len(entries)
+        if covered <= base:
+            return Verdict(verified=base)
+        term = entries[base - previous - 1][2]
+        entries = entries[base - previous :]
+        previous = base
+    if previous > journal.last_index:
+        return Verdict(verified=None, wanted=journal.last_index + 1)
+    if journal.term_at(previous) != term:
+        return Verdict(verified=None, wanted=_find_term_start(journal, previous))
+    if truncates_conflicts_only:
+        known = 0
+        while known < len(entries) and journal.term_at(entries[known][1]) == entries[known][2]:
+            known += 1
+        if known:
+            previous, term, entries = entries[known - 1][1], entries[known - 1][2], entries[known:]
+    verified = entries[-1][1] if entries else previous
+    truncates = previous < journal.last_index and (bool(entries) or not truncates_conflicts_only)
+    return Verdict(verified, 0, previous, term, entries, truncates)
+
+
+def _find_term_start(journal: RaftJournal, index: int) -> int:
+    """Return the first uncommitted index of a conflicting term, so that the leader can skip the term in one step."""
+    term = journal.term_at(index)
+    while index > journal.commit_index + 1 and journal.term_at(index - 1) == term:
+        index -= 1
+    return max(index, journal.commit_index + 1)

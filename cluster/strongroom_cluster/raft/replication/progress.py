@@ -1,0 +1,142 @@
+"""The leader's replication progress and flow control for one follower. No I/O."""
+
+from collections import deque
+from dataclasses import dataclass, field
+from typing import Final, Protocol
+
+from strongroom_cluster.raft.disk.space import Room
+
+# In-flight limit per follower: enough for a fast network, and no more than a slow one should queue.
+WINDOW_BYTES: Final = 8 << 20
+WINDOW_MESSAGES: Final = 128
+
+# Limit for one AppendEntries message. Heartbeats must fit between messages of this size.
+BATCH_BYTES: Final = 1 << 20
+BATCH_ENTRIES: Final = 1024
+
+SNAPSHOT_PART_BYTES: Final = 256 << 10
+SNAPSHOT_WINDOW_BYTES: Final = 8 * SNAPSHOT_PART_BYTES
+
+# Rounds without progress after which in-flight chunks are considered lost.
+_SNAPSHOT_ROUNDS_MAX: Final = 6
+
+
+class SnapshotReader(Protocol):
+    """A point-in-time snapshot of the state, as bytes."""
+
+    index: int
+    term: int
+
+    def read(self, offset: int, size: int) -> tuple[bytes, bool]:
+        """Return up to `size` bytes at `offset`, and whether they are the last. Reads are mostly sequential."""
+        ...
+
+    def close(self) -> None:
+        """Release the snapshot."""
+        ...
+
+
+@dataclass(slots=True)
+class Outgoing:
+    """A snapshot that is being sent to a follower."""
+
+    reader: SnapshotReader
+    sent: int = 0
+    confirmed: int = 0
+    wanted: int = 0
+    is_all_sent: bool = False
+    idle_rounds: int = 0
+
+    def acknowledge(self, offset: int) -> bool:
+        """Record the follower's next expected offset and return whether it advanced.
+
+        If it did not, either data was lost or the response is stale; `note_round` resolves that by timeout. Resending
+        immediately would turn every late response into a window of chunks, and every chunk into another response.
+        """
+        self.wanted = offset
+        if not self.confirmed < offset <= self.sent:
+            return False
+        self.confirmed = offset
+        self.idle_rounds = 0
+        return True
+
+    def note_round(self) -> None:
+        """Count a heartbeat round. After too many without progress, resend from the last requested offset."""
+        self.idle_rounds += 1
+        if self.idle_rounds > _SNAPSHOT_ROUNDS_MAX:
+            self.idle_rounds = 0
+            self.sent = self.confirmed = min(self.wanted, self.sent)
+            self.is_all_sent = False
+
+    @property
+    def may_send(self) -> bool:
+        """Return whether the window allows another chunk."""
+        return not self.is_all_sent and self.sent - self.confirmed < SNAPSHOT_WINDOW_BYTES
+
+
+@dataclass(slots=True)
+class Progress:
+    """One follower's progress. `acked` is its durable `matchIndex` in this term; `next_index` is its `nextIndex`."""
+
+    next_index: int
+    acked: int = 0
+    round: int = 0  # latest round that it responded to
+    accepted_round: int = 0  # latest round that passed its consistency check
+    probe_round: int = 0  # rejections from earlier rounds are already handled
+    room: Room = Room.PLENTY  # its reported disk status
+    snapshot: Outgoing | None = None
+    _sent: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each in-flight message
+    _sent_bytes: int = 0
+
+    @property
+    def may_send(self) -> bool:
+        """Return whether entries may be sent now."""
+        return self._sent_bytes < WINDOW_BYTES and len(self._sent) < WINDOW_MESSAGES and not self.is_full
+
+    @property
+    def is_full(self) -> bool:
+        """Return whether the follower's disk is full, so that it accepts no entries."""
+        return self.room is Room.NONE
+
+    def sent(self, last_index: int, size: int) -> None:
+        """Record an in-flight AppendEntries message."""
+        self._sent.append((last_index, size))
+        self._sent_bytes += size
+        self.next_index = last_index + 1
+
+    def accept(self, next_index: int, answered_round: int) -> None:
+        """Record that the follower has all entries below `next_index`. Later entries stay in flight."""
+        self.accepted_round = max(self.accepted_round, answered_round)
+        self.acked = max(self.acked, next_index - 1)
+        self.next_index = max(self.next_index, next_index)
+        while self._sent and self._sent[0][0] <= self.acked:
+            self._sent_bytes -= self._sent.popleft()[1]
+
+    def refuse(self, next_index: int, asked_round: int, present_round: int) -> bool:
+        """Handle a failed consistency check. Return True if it is not stale and replication restarts.
+
+        A rejection is stale if its message was sent before the last restart. A rejection that requests acknowledged
+        entries is also stale, unless its message is newer than the last accepted one. In that case the follower has
+        lost entries, and `acked` is lowered.
+        """
+        if asked_round < self.probe_round or next_index >= self.next_index:
+            return False
+        if next_index <= self.acked and asked_round > self.accepted_round:
+            self.acked = next_index - 1
+        elif self.next_index <= self.acked + 1:
+            return False
+        self.restart(max(next_index, self.acked + 1))
+        self.probe_round = present_round + 1
+        return True
+
+    def restart(self, next_index: int) -> None:
+        """Treat all in-flight messages as lost and resume from `next_index`."""
+        self.next_index = next_index
+        self._sent.clear()
+        self._sent_bytes = 0
+
+    def end_snapshot(self) -> None:
+        """Release the outgoing snapshot, if any."""
+        if self.snapshot is not None:
+            self.snapshot.reader.close()
+            self.snapshot = None

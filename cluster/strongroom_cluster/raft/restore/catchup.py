@@ -1,0 +1,273 @@
+"""InstallSnapshot: send the state in chunks to a follower whose next entry has been compacted from the log."""
+
+from collections.abc import Callable
+from typing import Any, Final, Protocol
+
+from strongroom_cluster.errors import JournalFull
+from strongroom_cluster.raft import messages as wire
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.configuration import Configuration
+from strongroom_cluster.raft.context import Place, SnapshotWriter
+from strongroom_cluster.raft.disk.space import Room
+from strongroom_cluster.raft.events import Event
+from strongroom_cluster.raft.replication.progress import SNAPSHOT_PART_BYTES, Outgoing, Progress
+from strongroom_cluster.raft.syncobj import Library
+from strongroom_storage.errors import StoreFull
+from strongroom_storage.files import is_full
+
+# Delay before requesting a snapshot again after the disk filled up: the snapshot may be as large as the disk.
+FULL_PAUSE_SECONDS: Final = 10.0
+
+# Interval between progress log lines of a long transfer.
+PROGRESS_SECONDS: Final = 5.0
+
+
+class Node(Protocol):
+    """The part of the consensus core that snapshot transfers use."""
+
+    @property
+    def wake(self) -> Callable[[], None]:
+        """Return the callback that schedules a pump."""
+        ...
+
+    def installed(self, index: int, term: int) -> None:
+        """Record that the state machine has installed a snapshot."""
+        ...
+
+    def fail(self, error: BaseException) -> None:
+        """Stop the node permanently."""
+        ...
+
+
+class _Pace:
+    """The start time of a transfer and the timer for its progress log lines. No I/O."""
+
+    def __init__(self, began: float) -> None:
+        self._began = self._last = began
+
+    def is_due(self, moment: float) -> bool:
+        """Return whether a progress line is due, and restart the interval if so."""
+        if moment - self._last < PROGRESS_SECONDS:
+            return False
+        self._last = moment
+        return True
+
+    def seconds(self, moment: float) -> float:
+        """Return the time elapsed since the transfer started."""
+        return moment - self._began
+
+    def fields(self, size: int, moment: float) -> dict[str, Any]:
+        """Return the size and duration as log fields."""
+        return {"bytes": size, "seconds": round(self.seconds(moment), 1)}
+
+
+class Catchup:
+    """The leader's and the follower's side of a snapshot transfer. At most one window of chunks is in flight."""
+
+    def __init__(self, place: Place, raft: Library, configuration: Configuration, node: Node) -> None:
+        self._place = place
+        self._raft = raft
+        self._configuration = configuration
+        self._machine = place.machine
+        self._node = node
+        self._incoming: SnapshotWriter | None = None
+        self._incoming_from = ""
+        self._is_finishing = False
+        self._ready: tuple[str, wire.SnapshotPart, SnapshotWriter] | None = None  # complete, waiting for the disk
+        self._full_until = 0.0
+        self._outgoing_pace: dict[str, _Pace] = {}
+        self._incoming_pace = _Pace(0.0)
+
+    # Leader side
+
+    def send(self, peer: str, progress: Progress, number: int) -> None:
+        """Send the chunks that the window allows, starting a snapshot if none is in flight."""
+        if progress.is_full:
+            self._ask(peer, number)
+            return
+        outgoing = progress.snapshot
+        if outgoing is None:
+            outgoing = progress.snapshot = Outgoing(self._machine.open_snapshot())
+            self._outgoing_pace[peer] = _Pace(now())
+            self._place.events.log(Event.SNAPSHOT_BEGUN, peer=peer, index=outgoing.reader.index)
+        else:
+            outgoing.note_round()
+        self._send_parts(peer, outgoing, number)
+
+    def _ask(self, peer: str, number: int) -> None:
+        """Send an empty chunk as a heartbeat to a follower with a full disk. The response reports its disk status."""
+        index = self._machine.applied_index
+        term = self._place.journal.term_at(index) or 0
+        self._place.network.send(peer, wire.SnapshotPart(self._raft.term, index, term, 0, b"", False, number))
+
+    def _send_parts(self, peer: str, outgoing: Outgoing, number: int) -> None:
+        reader = outgoing.reader
+        is_first = True
+        while outgoing.may_send or is_first:
+            is_first = False
+            at = outgoing.sent if outgoing.may_send else outgoing.confirmed
+            size = SNAPSHOT_PART_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
+            data, is_last = reader.read(at, size) if size else (b"", False)
+            part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, at, data, is_last, number)
+            self._place.network.send(peer, part)
+            if size:
+                outgoing.sent = at + len(data)
+                outgoing.is_all_sent = is_last
+
+    def on_ack(self, peer: str, message: wire.SnapshotAck) -> None:
+        """Handle a follower's acknowledgment of a chunk."""
+        progress = self._configuration.progress.get(peer)
+        outgoing = progress.snapshot if progress is not None else None
+        if outgoing is None or message.state_index != outgoing.reader.index:
+            return
+        if outgoing.acknowledge(message.offset):
+            pace = self._outgoing_pace[peer]
+            if pace.is_due(now()):
+                self._place.events.log(Event.SNAPSHOT_SENDING, peer=peer, **pace.fields(outgoing.confirmed, now()))
+            if outgoing.may_send:
+                self._send_parts(peer, outgoing, message.round)
+
+    def caught_up(self, peer: str, progress: Progress) -> None:
+        """Finish the transfer: a follower that acknowledges entries has the snapshot or no longer needs it."""
+        outgoing = progress.snapshot
+        progress.end_snapshot()
+        pace = self._outgoing_pace.pop(peer, None)
+        if outgoing is not None and pace is not None and outgoing.is_all_sent:
+            self._place.stats.snapshots_sent += 1
+            self._place.stats.snapshot_send_seconds.observe(pace.seconds(now()))
+            self._place.events.log(Event.SNAPSHOT_SENT, peer=peer, **pace.fields(outgoing.sent, now()))
+
+    # Follower side
+
+    def on_part(self, peer: str, part: wire.SnapshotPart) -> None:
+        """Store the next chunk from the leader. Respond to an out-of-order chunk with the expected offset."""
+        # Follow the leader as for any of its messages. A commit index of 0 implies nothing about this log.
+        self._raft.take_entries(peer, part.term)
+        if self._ack_if_in_log(peer, part):
+            return
+        incoming = self._incoming
+        if incoming is None or incoming.index != part.state_index:
+            if self._is_finishing:
+                self._request_offset(peer, part, 0)
+                return
+            if incoming is not None:
+                incoming.close()
+                self._incoming = None
+            if self._full_until > now() or not (part.data or part.is_last):
+                self._request_offset(peer, part, 0)
+                return
+            incoming = self._incoming = self._machine.begin_snapshot(part.state_index, part.state_term)
+            self._incoming_from = peer
+            self._incoming_pace = _Pace(now())
+        if self._is_finishing:
+            self._request_offset(peer, part, incoming.stored)
+            return
+        if incoming.failure is not None:
+            self._abandon_snapshot(peer, part, incoming, incoming.failure)
+            return
+        if part.offset == incoming.offset and (part.data or part.is_last):
+            incoming.write(part.data, lambda: self._on_part_stored(peer, part, incoming))
+            if part.is_last:
+                self._is_finishing = True
+                incoming.finish(lambda error: self._on_snapshot_finished(peer, part, incoming, error))
+        else:
+            self._request_offset(peer, part, incoming.stored)
+
+    def _on_part_stored(self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter) -> None:
+        """Request more data only once a chunk is written, so a slow disk throttles the leader and memory is bounded."""
+        if incoming is self._incoming:
+            self._request_offset(peer, part, incoming.stored)
+            pace, moment = self._incoming_pace, now()
+            if pace.is_due(moment):
+                fields = pace.fields(incoming.stored, moment)
+                self._place.events.log(Event.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
+
+    def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
+        """Send the leader the next expected offset and this node's disk status."""
+        room = self._place.space.room if self._full_until <= now() else Room.NONE
+        self._send_response(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, room))
+
+    def _abandon_snapshot(
+        self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException
+    ) -> None:
+        """Discard an unusable snapshot. The leader resends it, after a delay if the disk was full."""
+        self._incoming = None
+        incoming.close()
+        if isinstance(error, JournalFull) or is_full(error):
+            self._full_until = now() + FULL_PAUSE_SECONDS
+        why = str(error) or repr(error)
+        self._place.events.log(Event.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=why)
+        self._request_offset(peer, part, 0)
+
+    def _ack_if_in_log(self, peer: str, part: wire.SnapshotPart) -> bool:
+        """Acknowledge the snapshot and return True if the log already contains its last included entry.
+
+        The log is then retained, including later entries. They may have been acknowledged, so they must not be
+        discarded.
+        """
+        index = part.state_index
+        if index > self._raft.commit_index:
+            if self._place.journal.term_at(index) != part.state_term:
+                return False
+            self._raft.learn_commit(index)
+            self._node.wake()
+        known = min(self._raft.commit_index, self._place.journal.durable_index)
+        self._send_response(peer, wire.Ack(part.term, known + 1, True, part.round))
+        return True
+
+    def _on_snapshot_finished(
+        self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException | None
+    ) -> None:
+        if incoming is not self._incoming:
+            return  # this node has withdrawn in the meantime
+        if error is not None:
+            self._is_finishing = False
+            self._abandon_snapshot(peer, part, incoming, error)
+            return
+        self._ready = (peer, part, incoming)
+        self.resume()
+
+    def resume(self) -> None:
+        """Install a complete snapshot. Installing resets the journal, so it waits for a journal write in progress."""
+        if self._ready is None or self._place.journal.is_writing:
+            return
+        peer, part, incoming = self._ready
+        self._ready = self._incoming = None
+        self._is_finishing = False
+        if self._ack_if_in_log(peer, part):
+            incoming.close()
+            return
+        try:
+            incoming.install()
+            self._node.installed(part.state_index, part.state_term)
+        except StoreFull as error:
+            self._abandon_snapshot(peer, part, incoming, error)
+            return
+        except Exception as failure:  # noqa: BLE001  -- never continue after a partial installation
+            self._node.fail(failure)
+            return
+        incoming.clear()
+        self._place.stats.snapshots_received += 1
+        self._place.stats.snapshot_receive_seconds.observe(self._incoming_pace.seconds(now()))
+        fields = self._incoming_pace.fields(incoming.offset, now())
+        self._place.events.log(Event.SNAPSHOT_INSTALLED, peer=peer, index=part.state_index, **fields)
+        if part.term == self._raft.term:
+            self._send_response(peer, wire.Ack(part.term, part.state_index + 1, True, part.round))
+        self._node.wake()
+
+    def lost(self, peer: str) -> None:
+        """Discard a partial snapshot from a disconnected peer, which will resend it from the start."""
+        if self._incoming is not None and self._incoming_from == peer and not self._is_finishing:
+            self._incoming.close()
+            self._incoming = None
+
+    def end(self) -> None:
+        """Discard any incoming snapshot because this node is withdrawing from the cluster."""
+        incoming, self._incoming, self._ready = self._incoming, None, None
+        self._is_finishing = False
+        if incoming is not None:
+            incoming.close()
+
+    def _send_response(self, peer: str, message: wire.Ack | wire.SnapshotAck) -> None:
+        if message.term == self._raft.term:
+            self._place.network.send(peer, message)

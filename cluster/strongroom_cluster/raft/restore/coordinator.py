@@ -1,0 +1,391 @@
+"""Atomic restore: replace the entire state on every node or on none.
+
+A restored state is too large for a log entry. Installing it as the leader's snapshot would be unsafe, because no
+majority has it: if that leader crashed, it would hold an uncommitted state and would have discarded acknowledged
+entries. So the leader first sends the state to its peers, which *stage* it next to their store. Once a majority has
+staged it, the leader appends a restore entry, which commits like any other. A node accepts that entry only if it has
+the staged state, so every node that must apply the entry can.
+
+Until then the cluster operates normally. A staged state that goes unused is deleted.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final, NamedTuple, Protocol
+
+import structlog
+from msgspec import structs
+
+from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.raft import messages as wire
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.configuration import Configuration
+from strongroom_cluster.raft.context import Place, StageWriter
+from strongroom_cluster.raft.replication.progress import Outgoing, Progress
+from strongroom_cluster.raft.syncobj import Library
+
+_log = structlog.get_logger("strongroom.raft")
+
+# Chunk size and in-flight limit per node. Both are small because chunks are read and encrypted on the event loop. With
+# a 50 ms round trip, they still allow 10 MB/s.
+PART_BYTES: Final = 64 << 10
+WINDOW_BYTES: Final = 8 * PART_BYTES
+
+# A restore is aborted if no node makes progress for this long. Even slow disks sync a gigabyte in less.
+IDLE_SECONDS_MAX: Final = 60.0
+# A majority is enough, but the leader waits this long for other nodes that are still receiving. Otherwise they would
+# need a full snapshot, and would be unreachable after a restore that changes the keys. It does not wait for a node that
+# has not responded for `QUIET_ROUNDS_MAX` rounds.
+STRAGGLER_SECONDS_MAX: Final = 300.0
+QUIET_ROUNDS_MAX: Final = 20
+# Retry delay for a node that could not stage a state (its disk is full), if the state is still needed.
+REFUSED_SECONDS: Final = 5.0
+# A staged state is deleted after this much inactivity, unless a log entry refers to it.
+FORGOTTEN_SECONDS: Final = 600.0
+
+Settled = Callable[[int | None], None]
+
+
+class Node(Protocol):
+    """The part of the consensus core that a restore uses."""
+
+    @property
+    def wake(self) -> Callable[[], None]:
+        """Return the callback that schedules a pump."""
+        ...
+
+    @property
+    def may_propose(self) -> bool:
+        """Return whether entries may be appended now."""
+        ...
+
+    def append(self, data: bytes, settled: Settled) -> int:
+        """Append an entry and return its index."""
+        ...
+
+
+class _Order(NamedTuple):
+    """A restore that was requested on this node and is not in the log yet."""
+
+    stage: bytes
+    term: int
+    settled: Settled
+    appended: Callable[[int], None]
+    failed: Callable[[str], None]
+
+
+@dataclass(slots=True)
+class _Sending:
+    stage: bytes
+    outgoing: Outgoing
+    quiet_rounds: int = 0  # rounds without a response
+
+
+@dataclass(slots=True)
+class _Incoming:
+    stage: bytes
+    peer: str
+    term: int
+    writer: StageWriter
+    offset: int = 0  # bytes received
+    stored: int = 0
+    is_finishing: bool = False
+
+
+class Restoration:
+    """Both sides of a restore: the leader distributes a state and the followers stage it."""
+
+    def __init__(self, place: Place, raft: Library, configuration: Configuration, node: Node) -> None:
+        self._place = place
+        self._raft = raft
+        self._configuration = configuration
+        self._stages = place.machine.stages
+        self._node = node
+        self._order: _Order | None = None
+        self._moved = 0.0  # when a node last made progress
+        self._majority_since: float | None = None
+        self._sending: dict[str, _Sending] = {}
+        self._holders: dict[str, set[bytes]] = {}
+        self._refused: dict[str, float] = {}
+        self._incoming: _Incoming | None = None
+        self._heard = now()
+
+    # Interface for the core
+
+    @property
+    def is_under_way(self) -> bool:
+        """Return whether a restore is being staged from this node, or is in the log and not yet applied."""
+        return self._order is not None or bool(self._place.journal.restores)
+
+    def begin(
+        self, stage: bytes, settled: Settled, appended: Callable[[int], None], failed: Callable[[str], None]
+    ) -> None:
+        """Start restoring a staged state.
+
+        On failure, `failed` is called with the reason and the state stays unchanged. Otherwise `appended` is called
+        with the entry's index, and `settled` once the outcome is known. Raises ProposalRefused.
+        """
+        if not self._node.may_propose:
+            raise ProposalRefused("this node does not lead")
+        if self.is_under_way:
+            raise ProposalRefused("another snapshot is being restored")
+        if not self._stages.has(stage):
+            raise ProposalRefused("nothing is staged under this id")
+        self._order = _Order(stage, self._raft.term, settled, appended, failed)
+        self._moved = self._heard = now()
+        self._majority_since = None
+        self._refused.clear()
+        self._node.wake()
+
+    def end(self, reason: str) -> None:
+        """Abort the requested restore, unless it is already in the log."""
+        order, self._order = self._order, None
+        if order is None:
+            return
+        for peer in [peer for peer, sending in self._sending.items() if sending.stage == order.stage]:
+            self._stop_sending(peer)
+        for peer in self._configuration.progress:
+            self._place.network.send(peer, wire.StageEnd(self._raft.term, order.stage))
+        self.tidy()
+        order.failed(reason)
+
+    def pump(self, moment: float) -> None:
+        """Advance the requested restore and delete abandoned staged states."""
+        for peer in [peer for peer in self._sending if peer not in self._configuration.progress]:
+            self._stop_sending(peer)
+        if self._order is not None:
+            self._advance_restore(self._order, moment)
+        if moment - self._heard > FORGOTTEN_SECONDS:
+            self._heard = moment
+            self.tidy()
+
+    def tidy(self) -> None:
+        """Delete the staged states that no log entry or requested restore refers to."""
+        needed = {stage for _, stage in self._place.journal.restores}
+        if self._order is not None:
+            needed.add(self._order.stage)
+        incoming = self._incoming
+        if incoming is not None and incoming.stage not in needed:
+            self._drop_incoming()
+        self._stages.keep(needed)
+
+    def _advance_restore(self, order: _Order, moment: float) -> None:
+        members = self._configuration.members
+        voters = set(members.voters)
+        held = {peer for peer in voters if peer == self._place.name or order.stage in self._holders.get(peer, ())}
+        needed = len(voters) // 2 + 1
+        if not self._raft.is_leader or self._raft.term != order.term:
+            self.end("this node does not lead any more")
+        elif len(held) >= needed and self._node.may_propose:
+            self._majority_since = moment if self._majority_since is None else self._majority_since
+            is_worth_waiting = any(
+                peer in members and sending.stage == order.stage and sending.quiet_rounds <= QUIET_ROUNDS_MAX
+                for peer, sending in self._sending.items()
+            )
+            if is_worth_waiting and moment - self._majority_since < STRAGGLER_SECONDS_MAX:
+                return
+            self._order = None
+            _log.info("restoring", node=self._place.name, holders=",".join(sorted(held)))
+            order.appended(self._node.append(bytes([wire.KIND_RESTORE]) + order.stage, order.settled))
+        elif len(voters - set(self._refused)) < needed:
+            self.end(f"too many nodes cannot keep the snapshot, see their logs: {', '.join(sorted(self._refused))}")
+        elif moment - self._moved > IDLE_SECONDS_MAX:
+            self.end(f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - held))}")
+
+    # Leader side
+
+    def began_term(self) -> None:
+        """Reset the peers' staging progress for a new term."""
+        for peer in list(self._sending):
+            self._stop_sending(peer)
+        self._holders.clear()
+        self._refused.clear()
+
+    def lost(self, peer: str) -> None:
+        """Reset the staging progress of a disconnected peer, which may return without its staged state."""
+        self._stop_sending(peer)
+        self._holders.pop(peer, None)
+        self._refused.pop(peer, None)
+        if self._incoming is not None and self._incoming.peer == peer:
+            self._drop_incoming()  # the sender also starts over
+
+    def before_apply(self) -> None:
+        """Stop sending both staged states and snapshots, because a staged state is about to replace the store."""
+        for peer in list(self._sending):
+            self._stop_sending(peer)
+        for progress in self._configuration.progress.values():
+            progress.end_snapshot()
+
+    def sendable(self, peer: str, entries: tuple[wire.LogEntry, ...]) -> tuple[wire.LogEntry, ...]:
+        """Return the entries up to, but excluding, the first restore whose state the peer has not staged."""
+        if self._place.journal.restores:
+            for at, entry in enumerate(entries):
+                if not self.may_send(peer, entry[1]):
+                    return entries[:at]
+        return entries
+
+    def may_send(self, peer: str, index: int) -> bool:
+        """Return whether a peer can accept the entry at `index`."""
+        held = self._holders.get(peer, ())
+        return all(at != index or stage in held for at, stage in self._place.journal.restores)
+
+    def send(self, peer: str, progress: Progress, number: int) -> None:
+        """Send the chunks of a state that a peer lacks, as far as the window allows."""
+        stage = self._find_missing_stage(peer, progress)
+        sending = self._sending.get(peer)
+        if sending is not None and sending.stage != stage:
+            self._stop_sending(peer)
+            sending = None
+        if stage is None:
+            return
+        if sending is None:
+            sending = self._sending[peer] = _Sending(stage, Outgoing(self._stages.open(stage)))
+        else:
+            sending.quiet_rounds += 1
+            sending.outgoing.note_round()
+        self._send_parts(peer, sending, number)
+
+    def _find_missing_stage(self, peer: str, progress: Progress) -> bytes | None:
+        if progress.snapshot is not None or progress.next_index <= self._place.journal.base_index:
+            return None  # it is receiving a snapshot, which must precede the log entries
+        if now() - self._refused.get(peer, float("-inf")) < REFUSED_SECONDS:
+            return None
+        wanted = [stage for _, stage in self._place.journal.restores]
+        if self._order is not None:
+            wanted.append(self._order.stage)
+        held = self._holders.get(peer, ())
+        return next((stage for stage in wanted if stage not in held and self._stages.has(stage)), None)
+
+    def _send_parts(self, peer: str, sending: _Sending, number: int) -> None:
+        outgoing = sending.outgoing
+        while not outgoing.is_all_sent and outgoing.sent - outgoing.confirmed < WINDOW_BYTES:
+            data, is_last = outgoing.reader.read(outgoing.sent, PART_BYTES)
+            part = wire.StagePart(self._raft.term, sending.stage, outgoing.sent, data, is_last, number)
+            self._place.network.send(peer, part)
+            outgoing.sent += len(data)
+            outgoing.is_all_sent = is_last
+
+    def _on_ack(self, peer: str, message: wire.StageAck) -> None:
+        progress = self._configuration.progress.get(peer)
+        if not self._raft.is_leader or message.term != self._raft.term or progress is None:
+            return
+        if message.is_refused:
+            self._refused[peer] = now()
+            self._stop_sending(peer)
+            self._node.wake()
+            return
+        if message.is_whole:
+            self._moved = now()
+            self._refused.pop(peer, None)
+            self._holders.setdefault(peer, set()).add(message.stage)
+            self._stop_sending(peer)
+            self._node.wake()
+            return
+        if message.stage in self._holders.get(peer, ()):
+            # The peer has lost the staged state, so the restore entry is not in its log either.
+            self._holders[peer].discard(message.stage)
+            progress.restart(progress.acked + 1)
+        sending = self._sending.get(peer)
+        if sending is not None and sending.stage == message.stage:
+            sending.quiet_rounds = 0
+            if sending.outgoing.acknowledge(message.offset):
+                self._moved = now()
+                self._send_parts(peer, sending, message.round)
+
+    def _stop_sending(self, peer: str) -> None:
+        sending = self._sending.pop(peer, None)
+        if sending is not None:
+            sending.outgoing.reader.close()
+
+    # Follower side
+
+    def admit(self, peer: str, message: wire.Append) -> wire.Append:
+        """Return the message, truncated before the first restore entry whose state is not staged on this node."""
+        for at, (data, index, _) in enumerate(message.entries):
+            if data[0] == wire.KIND_RESTORE and index > self._place.journal.base_index:
+                stage = data[1:]
+                if (index, stage) not in self._place.journal.restores and not self._stages.has(stage):
+                    self._send_response(peer, wire.StageAck(message.term, stage, 0, False, False, message.round))
+                    return structs.replace(message, entries=message.entries[:at])
+        return message
+
+    def receive(self, peer: str, message: wire.StagePart | wire.StageAck | wire.StageEnd) -> None:
+        """Handle a message about a staged state."""
+        if isinstance(message, wire.StageAck):
+            self._on_ack(peer, message)
+        elif message.term != self._raft.term or self._raft.leader != peer or self._raft.is_leader:
+            return
+        elif isinstance(message, wire.StagePart):
+            self._on_part(peer, message)
+        else:
+            self.tidy()
+
+    def _on_part(self, peer: str, part: wire.StagePart) -> None:
+        self._heard = now()
+        if self._stages.has(part.stage):
+            self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
+            return
+        incoming = self._incoming
+        if incoming is not None and (incoming.peer, incoming.term) != (peer, part.term):
+            self._drop_incoming()
+            incoming = self._incoming
+        if incoming is None or incoming.stage != part.stage:
+            if incoming is not None and incoming.is_finishing:
+                return
+            if part.offset:
+                self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, False, part.round))
+                return
+            self.tidy()
+            incoming = self._incoming = _Incoming(part.stage, peer, part.term, self._stages.receive(part.stage))
+        if part.offset != incoming.offset or incoming.is_finishing or not (part.data or part.is_last):
+            self._request_next_part(peer, part, incoming)
+            return
+        incoming.offset += len(part.data)
+        incoming.is_finishing = part.is_last
+        incoming.writer.write(part.data, lambda error: self._on_part_stored(peer, part, incoming, error))
+
+    def _drop_incoming(self) -> None:
+        """Discard the incoming state unless its last chunk has arrived."""
+        incoming = self._incoming
+        if incoming is not None and not incoming.is_finishing:
+            incoming.writer.close()
+            self._incoming = None
+
+    def _on_part_stored(
+        self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException | None
+    ) -> None:
+        if incoming is not self._incoming:
+            return
+        if error is not None:
+            self._reject_stage(peer, part, incoming, error)
+            return
+        incoming.stored += len(part.data)
+        self._request_next_part(peer, part, incoming)
+        if part.is_last:
+            incoming.writer.finish(lambda failure: self._on_stage_finished(peer, part, incoming, failure))
+
+    def _on_stage_finished(
+        self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException | None
+    ) -> None:
+        if incoming is not self._incoming:
+            return
+        if error is not None:
+            self._reject_stage(peer, part, incoming, error)
+            return
+        self._incoming = None
+        _log.info("snapshot staged", node=self._place.name, leader=peer)
+        self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
+
+    def _reject_stage(self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException) -> None:
+        self._incoming = None
+        incoming.writer.close()
+        _log.warning("snapshot not staged", node=self._place.name, leader=peer, reason=str(error))
+        self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, True, part.round))
+
+    def _request_next_part(self, peer: str, part: wire.StagePart, incoming: _Incoming) -> None:
+        """Acknowledge only the stored bytes, so that a slow disk throttles the sender."""
+        self._send_response(peer, wire.StageAck(part.term, part.stage, incoming.stored, False, False, part.round))
+
+    def _send_response(self, peer: str, message: wire.StageAck) -> None:
+        if message.term == self._raft.term:
+            self._place.network.send(peer, message)

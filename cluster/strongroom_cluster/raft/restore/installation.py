@@ -1,0 +1,315 @@
+"""Crash-safe installation of a received snapshot: a crash at any step leaves either the old or the new store.
+
+The slow work runs beforehand on a thread, next to the store. The snapshot is received, verified, synced and copied (a
+store and its checkpoint must not share a file), and an empty journal is created. The installation on the event loop is
+then a few renames: write an intent file, turn the snapshot into a checkpoint, replace the live store and the journal,
+and delete the intent. A crash before the intent leaves the old store. After it, the next start completes the
+installation.
+"""
+
+import asyncio
+import shutil
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from strongroom_cluster.checkpoint import PREFIX, checkpoints, make_checkpoint
+from strongroom_cluster.errors import JournalDamaged
+from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.journal import FileJournal
+from strongroom_cluster.raft.replication.progress import SNAPSHOT_WINDOW_BYTES
+from strongroom_cluster.raft.restore.intent import declare, declared
+from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, StreamReader
+from strongroom_cluster.recovery import Folder
+from strongroom_storage.backends.inmem import InmemBackend
+from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
+from strongroom_storage.backends.lmdb_copy import copy_file
+from strongroom_storage.errors import StorageError
+from strongroom_storage.files import sync_folder
+
+_log = structlog.get_logger("strongroom.store")
+
+# Subdirectory of the store for the incoming snapshot, and for replaced files until they are deleted.
+DRAFT: Final = "new-snapshot"
+_CHECKPOINT: Final = "checkpoint"
+_LIVE: Final = "live"
+_JOURNAL: Final = "journal"
+_OLD_JOURNAL: Final = "old-journal"
+_OLD_CHECKPOINT: Final = "old-checkpoint"
+_INTENT: Final = "installing"
+
+
+class RaftFileJournal(FileJournal):
+    """The journal of a cluster node, under `folder`. Resetting it completes a snapshot installation."""
+
+    def __init__(self, folder: Folder, *, trusted_index: int, rewrite: bool) -> None:
+        self._intent = folder.path / _INTENT
+        self._draft = folder.path / DRAFT
+        super().__init__(folder.journal, trusted_index=trusted_index, rewrite=rewrite, create=True)
+
+    def reset(self, index: int) -> None:
+        """Swap in the empty journal, then delete the intent: from now on the journal may hold acknowledged entries."""
+        self.exchange(self._draft / _JOURNAL, self._draft / _OLD_JOURNAL, index)
+        self._intent.unlink()
+        sync_folder(self._intent.parent)
+
+    def begin_behind(self, store: LMDBBackend, index: int) -> None:
+        """Reset the journal at startup if it ends before `index`, which the store has already applied.
+
+        The checkpoint is created first, so that the next start can repeat this after a crash.
+        """
+        folder = self._intent.parent
+        if index not in checkpoints(folder):
+            snapshot = store.snapshot()
+            try:
+                make_checkpoint(folder, snapshot, index, lambda: False)
+            finally:
+                snapshot.release()
+        _log.warning("journal ends before the store, it begins anew", last_index=self.last_index, applied_index=index)
+        super().reset(index)
+
+
+def finish_installation(folder: Folder) -> None:
+    """Complete an installation that a crash interrupted after its intent was written. Call at startup.
+
+    A partially received snapshot is deleted; the leader resends it. Raises JournalDamaged.
+    """
+    intent = folder.path / _INTENT
+    if intent.exists():
+        _resume_installation(folder, intent)
+    shutil.rmtree(folder.path / DRAFT, ignore_errors=True)
+
+
+def _resume_installation(folder: Folder, intent: Path) -> None:
+    try:
+        index = declared(intent)
+    except (ValueError, KeyError, TypeError) as error:
+        raise JournalDamaged(f"{intent} is damaged; let the node rejoin its cluster with an empty folder") from error
+    _place_checkpoint(folder.path, index)
+    if index not in checkpoints(folder.path):
+        raise JournalDamaged(f"{intent} names a checkpoint that is not there; let the node rejoin with an empty folder")
+    for path in sorted(folder.journal.glob("*.log"), reverse=True):
+        path.unlink()
+    journal = FileJournal(folder.journal)
+    journal.reset(index)
+    journal.close()
+    shutil.rmtree(folder.live, ignore_errors=True)
+    (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
+    sync_folder(folder.path)
+    intent.unlink()
+    sync_folder(folder.path)
+    _log.info("snapshot installed after all", index=index)
+
+
+def _place_checkpoint(folder: Path, index: int) -> None:
+    """Rename the received snapshot to a checkpoint, unless that is already done."""
+    draft, target = folder / DRAFT, folder / f"{PREFIX}{index:020d}"
+    if (draft / _CHECKPOINT / DATA_FILE).exists():
+        if target.exists():
+            target.rename(draft / _OLD_CHECKPOINT)
+        (draft / _CHECKPOINT).rename(target)
+        sync_folder(folder)
+
+
+class FileSnapshots:
+    """Snapshots of a durable store."""
+
+    def __init__(self, folder: Folder, backend: LMDBBackend, machine: StateMachine) -> None:
+        self._folder = folder.path
+        self._backend = backend
+        self._machine = machine
+        self._executor = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
+
+    def open_reader(self) -> StreamReader:
+        """Open a reader on the current state."""
+        machine = self._machine
+        moment = self._backend.moment()
+        return StreamReader(moment, machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
+
+    def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "FileWriter":
+        """Open a writer for an incoming snapshot."""
+        return FileWriter(self._folder, self._backend, self._executor, index, term, installed)
+
+    def close(self) -> None:
+        """Wait for the background thread to finish."""
+        self._executor.shutdown(wait=True)
+
+
+class FileWriter:
+    """An incoming snapshot. A background thread writes its records in order."""
+
+    def __init__(
+        self,
+        folder: Path,
+        backend: LMDBBackend,
+        executor: ThreadPoolExecutor,
+        index: int,
+        term: int,
+        installed: Callable[[], None],
+    ) -> None:
+        self.index, self.offset, self.stored = index, 0, 0
+        self._term = term
+        self._folder = folder
+        self._backend = backend
+        self._executor = executor
+        self._installed = installed
+        self._parser = Parser()
+        self._draft = folder / DRAFT
+        self._store: LMDBBackend | None = None
+        self.failure: BaseException | None = None
+        executor.submit(self._begin)
+
+    def write(self, data: bytes, stored: Callable[[], None]) -> None:
+        """Queue the next chunk and call `stored` once it is processed."""
+        self.offset += len(data)
+
+        def note(_storing: asyncio.Future[None]) -> None:
+            self.stored += len(data)
+            stored()
+
+        asyncio.wrap_future(self._executor.submit(self._store_part, data)).add_done_callback(note)
+
+    def finish(self, done: Callable[[BaseException | None], None]) -> None:
+        """Verify the hash and sync on the background thread, then call `done`."""
+        ending = asyncio.wrap_future(self._executor.submit(self._verify_and_sync))
+        ending.add_done_callback(lambda ended: done(ended.exception()))
+
+    def install(self) -> None:
+        """Durably record the intent and swap the snapshot in. Resetting the journal completes the installation.
+
+        Raises StoreFull without changing anything if there is no space for the intent.
+        """
+        declare(self._folder / _INTENT, self.index)
+        _place_checkpoint(self._folder, self.index)
+        retired = self._backend.adopt(self._draft / _LIVE / DATA_FILE)
+        self._executor.submit(retired.unlink, missing_ok=True)  # slow for a large file
+        self._installed()
+
+    def clear(self) -> None:
+        """Delete the replaced files once the journal has been reset."""
+        self._executor.submit(self._delete_replaced_files)
+
+    def close(self) -> None:
+        """Discard the snapshot."""
+        self._executor.submit(self._discard_draft)
+
+    # Run on the background thread
+
+    def _begin(self) -> None:
+        try:
+            shutil.rmtree(self._draft, ignore_errors=True)
+            (self._draft / _CHECKPOINT).mkdir(mode=0o700, parents=True)
+            self._store = LMDBBackend(self._draft / _CHECKPOINT)
+        except (OSError, StorageError) as error:
+            self.failure = error
+
+    def _store_part(self, data: bytes) -> None:
+        if self.failure is not None or self._store is None:
+            return
+        try:
+            records = self._parser.take(data)
+            if records:
+                self._store.apply(records)
+        except Exception as error:  # noqa: BLE001  -- reported by `finish`
+            self.failure = error
+
+    def _verify_and_sync(self) -> None:
+        store, self._store = self._store, None
+        if store is None:
+            raise self.failure or SnapshotInvalid("there is nowhere to write")
+        try:
+            if self.failure is not None:
+                raise self.failure
+            machine = StateMachine(store)
+            found = (machine.applied_index, machine.applied_term)
+            stated = (self._parser.index, self._parser.term)
+            if not self._parser.is_whole or found != (self.index, self._term) or stated != found:
+                raise SnapshotInvalid("the snapshot is cut short, or of another moment than was said")
+            store.sync()
+        finally:
+            store.close()
+        self._prepare_files()
+
+    def _prepare_files(self) -> None:
+        """Create all files in advance, so that the installation only has to rename them."""
+        checkpoint, live, journal = (self._draft / name for name in (_CHECKPOINT, _LIVE, _JOURNAL))
+        (checkpoint / "lock.mdb").unlink(missing_ok=True)
+        live.mkdir(mode=0o700)
+        copy_file(checkpoint / DATA_FILE, live / DATA_FILE)
+        empty = FileJournal(journal)
+        empty.reset(self.index)
+        empty.close()
+        for folder in (checkpoint, live, journal, self._draft):
+            sync_folder(folder)
+
+    def _discard_draft(self) -> None:
+        if self._store is not None:
+            self._store.close()
+            self._store = None
+        shutil.rmtree(self._draft, ignore_errors=True)
+
+    def _delete_replaced_files(self) -> None:
+        shutil.rmtree(self._draft, ignore_errors=True)
+        for index, path in checkpoints(self._folder).items():
+            if index < self.index:
+                shutil.rmtree(path, ignore_errors=True)  # the journal no longer continues from this checkpoint
+
+
+class MemorySnapshots:
+    """Snapshots of an in-memory store."""
+
+    def __init__(self, backend: InmemBackend, machine: StateMachine) -> None:
+        self._backend = backend
+        self._machine = machine
+
+    def open_reader(self) -> StreamReader:
+        """Open a reader on the current state."""
+        machine = self._machine
+        return StreamReader(self._backend.moment(), machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
+
+    def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "MemoryWriter":
+        """Open a writer for an incoming snapshot."""
+        return MemoryWriter(self._backend, index, term, installed)
+
+
+class MemoryWriter:
+    """An incoming snapshot that is held in memory."""
+
+    def __init__(self, backend: InmemBackend, index: int, term: int, installed: Callable[[], None]) -> None:
+        self.index, self.offset, self.stored = index, 0, 0
+        self._term = term
+        self._backend = backend
+        self._installed = installed
+        self._parser = Parser()
+        self._records: list[tuple[bytes, bytes]] = []
+        self.failure: BaseException | None = None
+
+    def write(self, data: bytes, stored: Callable[[], None]) -> None:
+        """Parse the next chunk and call `stored`."""
+        self.offset = self.stored = self.offset + len(data)
+        try:
+            self._records += self._parser.take(data)
+        except SnapshotInvalid as error:
+            self.failure = error
+        stored()
+
+    def finish(self, done: Callable[[BaseException | None], None]) -> None:
+        """Verify the hash, then call `done`."""
+        is_right = self._parser.is_whole and (self._parser.index, self._parser.term) == (self.index, self._term)
+        done(self.failure or (None if is_right else SnapshotInvalid("the snapshot is cut short")))
+
+    def install(self) -> None:
+        """Replace the store's content with the snapshot."""
+        moment = self._backend.moment()
+        self._backend.apply([*((key, None) for key, _ in moment.items()), *self._records])
+        self._installed()
+
+    def clear(self) -> None:
+        """Do nothing: there are no files to delete."""
+
+    def close(self) -> None:
+        """Discard the snapshot."""
+        self._records = []

@@ -1,0 +1,184 @@
+"""Recovery from permanent quorum loss: an operator specifies the members in `peers.json`.
+
+The file is in the storage directory and has Vault's format: `[{"id": "...", "address": "host:port", "non_voter":
+false}]`. At the next start it replaces the configuration and leaves the log unchanged. A normal election among the new
+members follows: the most up-to-date log wins and is committed in full. No acknowledged entry that any survivor holds is
+lost, however much their log tails differ. (Treating each local log as committed would make survivors diverge
+permanently.)
+
+A file next to the log keeps the new configuration in effect from startup until the log holds one of a newer generation
+than the replaced one. Each recovery increases the generation. The first leader appends the configuration to the log.
+"""
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+from zlib import crc32
+
+import structlog
+
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.join import JoinRefused, require_address
+from strongroom_cluster.raft.membership import (
+    MEMBERS_MAX,
+    Members,
+    MembersInvalid,
+    decode_members,
+    encode_members,
+)
+from strongroom_storage import codec
+from strongroom_storage.errors import StorageError
+from strongroom_storage.files import replace_file, sync_folder
+
+_log = structlog.get_logger("strongroom.raft")
+
+PEERS: Final = "peers.json"
+APPLIED: Final = "peers.json.applied"
+# Next to the log, or in `raft/` under the configured path, where Vault expects it.
+_PLACES: Final = (Path(PEERS), Path("raft", PEERS))
+RESCUE: Final = "rescue"
+
+PEERS_BYTES_MAX: Final = 1 << 20  # fits the maximum number of members with the longest names
+_FORMAT: Final = 1
+_CRC_BYTES: Final = 4
+_KEYS: Final = frozenset({"id", "address", "non_voter"})
+
+
+class RescueRefused(ClusterError):
+    """A recovery is not possible. The message names the file and the problem."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rescue:
+    """A configuration that overrides the log's for as long as that has generation `replaced` or older."""
+
+    members: Members
+    replaced: int
+
+    def is_over(self, members: Members) -> bool:
+        """Return whether a configuration from the log or the store is newer than the replaced one."""
+        return members.generation > self.replaced
+
+
+def find_peers(folder: Path) -> Path | None:
+    """Return the path of `peers.json`, or None if there is none. Raises RescueRefused if there are two."""
+    found = [folder / place for place in _PLACES if (folder / place).exists()]
+    if len(found) > 1:
+        raise RescueRefused(f"there are both {found[0]} and {found[1]}: keep one")
+    return found[0] if found else None
+
+
+def read_peers(path: Path, node_id: str) -> Members:
+    """Parse `peers.json`. Raises RescueRefused unless it is valid and includes this node."""
+    if path.stat().st_size > PEERS_BYTES_MAX:
+        raise RescueRefused(f"{path} is larger than {PEERS_BYTES_MAX} bytes")
+    try:
+        peers = json.loads(path.read_bytes())
+    except (ValueError, RecursionError) as error:
+        raise RescueRefused(f"{path} is no JSON: {error}") from error
+    if not isinstance(peers, list) or not 0 < len(peers) <= MEMBERS_MAX:
+        raise RescueRefused(f'{path} must be a list of 1 to {MEMBERS_MAX} objects {{"id", "address", "non_voter"}}')
+    voters: dict[str, str] = {}
+    learners: dict[str, str] = {}
+    for number, peer in enumerate(peers, 1):
+        name, address, is_voter = _parse_peer(path, number, peer)
+        if name in voters or name in learners or address in {*voters.values(), *learners.values()}:
+            raise RescueRefused(f"{path}: entry {number} has the id or the address of another one")
+        (voters if is_voter else learners)[name] = address
+    if node_id not in voters and node_id not in learners:
+        raise RescueRefused(f'{path} does not name this node, "{node_id}"')
+    if not voters:
+        raise RescueRefused(f"{path}: somebody must vote")
+    try:
+        return Members(voters, learners)
+    except MembersInvalid as error:
+        raise RescueRefused(f"{path}: {error}") from error
+
+
+def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
+    """Return an entry's node ID, its address and whether it is a voter. Raises RescueRefused."""
+    match peer:
+        case dict() if unknown := sorted(peer.keys() - _KEYS):
+            raise RescueRefused(
+                f"{path}: entry {number} has the unknown key {json.dumps(unknown[0][:64])};"
+                ' the keys are "id", "address" and "non_voter"'
+            )
+        case {"id": str(name), "address": str(address)} if name:
+            is_non_voter = peer.get("non_voter", False)
+        case _:
+            raise RescueRefused(
+                f'{path}: entry {number} must be an object with "id" and "address", both text, and perhaps "non_voter"'
+            )
+    if not isinstance(is_non_voter, bool):
+        raise RescueRefused(f'{path}: "non_voter" of entry {number} must be true or false')
+    try:
+        require_address(address)
+    except JoinRefused as error:
+        raise RescueRefused(f"{path}: the address of entry {number}: {error}") from error
+    return name, address, not is_non_voter
+
+
+def begin_rescue(folder: Path, node_id: str, known: Members, last_index: int, now: float) -> None:
+    """Persist the configuration from `peers.json`, if present, next to the log and rename the file. Call at startup.
+
+    `known` is the configuration in the log or the store, and `now` is in Unix seconds. Repeating the call after a crash
+    is safe. Raises RescueRefused.
+    """
+    path = find_peers(folder)
+    if path is None:
+        return
+    members = read_peers(path, node_id)
+    if not known.voters:
+        raise RescueRefused(f"{path}: this node has no data of a cluster that could be recovered; remove the file")
+    # The timestamp makes this generation newer than that of an earlier recovery on another survivor, whose log this
+    # node may not have.
+    generation = max(known.generation + 1, int(now))
+    members = Members(members.voters, members.learners, generation, known.format)
+    body = codec.pack([_FORMAT, encode_members(members), known.generation])
+    replace_file(folder / RESCUE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
+    path.replace(path.with_name(APPLIED))
+    sync_folder(path.parent)
+    _log.warning(
+        "members replaced by an operator",
+        file=str(path),
+        old_voters=",".join(sorted(known.voters)),
+        voters=",".join(sorted(members.voters)),
+        learners=",".join(sorted(members.learners)),
+        last_index=last_index,
+    )
+
+
+def load_rescue(folder: Path, stored: Members) -> Rescue | None:
+    """Return the recovery in progress, or None if there is none or the stored configuration supersedes it.
+
+    Raises RescueRefused if its file is corrupt: without it, this node would revert to members that no longer exist.
+    """
+    path = folder / RESCUE
+    try:
+        content = path.read_bytes()
+    except FileNotFoundError:
+        return None
+    body = content[_CRC_BYTES:]
+    try:
+        is_whole = int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body)
+        match codec.unpack(body) if is_whole else None:
+            case [version, bytes(members), int(replaced)] if version == _FORMAT:
+                rescue = Rescue(decode_members(members), replaced)
+            case _:
+                raise RescueRefused(
+                    f"{path} is damaged; write {PEERS} again, or let the node rejoin with an empty folder"
+                )
+    except (StorageError, MembersInvalid) as error:
+        raise RescueRefused(f"{path} is damaged; write {PEERS} again") from error
+    if rescue.is_over(stored):
+        end_rescue(folder)
+        return None
+    return rescue
+
+
+def end_rescue(folder: Path) -> None:
+    """Delete the recovery file once the store holds a newer configuration, which takes precedence from now on."""
+    (folder / RESCUE).unlink(missing_ok=True)
+    sync_folder(folder)
+    _log.info("members replaced by an operator are in the log")

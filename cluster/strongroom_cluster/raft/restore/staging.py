@@ -1,0 +1,366 @@
+"""Staged states on disk, held next to the store until a restore entry installs one.
+
+`staged/<id>/` holds two copies of an LMDB file, because a store and its checkpoint must not share one. `checkpoint/`
+becomes the latest checkpoint and `live/` the live store. Applying the entry therefore takes a few renames, however
+large the state is. A crash at any step leaves either the old or the new store: the checkpoint is in place before the
+live store is replaced, and an intent file tells the next start to rebuild the live store from it.
+"""
+
+import asyncio
+import shutil
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from struct import Struct
+from typing import Final
+
+from strongroom_cluster.checkpoint import PREFIX, checkpoints
+from strongroom_cluster.errors import ClusterError, JournalDamaged
+from strongroom_cluster.fsm import GENERATION_CLASSES
+from strongroom_cluster.raft.membership import MEMBERS_KEY
+from strongroom_cluster.raft.replication.progress import SNAPSHOT_WINDOW_BYTES
+from strongroom_cluster.raft.restore.intent import declare, declared
+from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, StreamReader
+from strongroom_cluster.recovery import Folder
+from strongroom_storage.backend import Backend, Change
+from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
+from strongroom_storage.backends.lmdb_copy import copy_file
+from strongroom_storage.entry import APPLIED_KEY, GENERATION_PREFIX, INDEX
+from strongroom_storage.errors import StoreFull
+from strongroom_storage.files import sync_folder
+
+STAGED: Final = "staged"
+INTENT: Final = "restoring"
+_CHECKPOINT: Final = "checkpoint"
+_LIVE: Final = "live"
+_RECEIVED: Final = "received"
+BUILT: Final = "built"
+UPLOAD: Final = "upload"
+
+# Space that must stay free (64 journal segments). A full disk would stop the journal, and with it the node.
+SPARE_BYTES: Final = 1 << 30
+# Bytes written between syncs and free space checks, so that no sync occupies the disk for long.
+_STRIDE_BYTES: Final = 16 << 20
+
+_APPLIED: Final = Struct(">QQ")
+Stored = Callable[[BaseException | None], None]
+
+
+class StageRefused(ClusterError):
+    """A state cannot be staged on this node. The message gives the reason."""
+
+
+def finish_restoration(folder: Folder) -> None:
+    """Complete a restore that a crash interrupted and delete partially staged states. Call at startup.
+
+    Raises JournalDamaged.
+    """
+    staged = folder.path / STAGED
+    for name in (_RECEIVED, BUILT):
+        shutil.rmtree(staged / name, ignore_errors=True)
+    (staged / UPLOAD).unlink(missing_ok=True)
+    intent = folder.path / INTENT
+    if not intent.exists():
+        return
+    try:
+        index = declared(intent)
+    except (ValueError, KeyError, TypeError) as error:
+        raise JournalDamaged(f"{intent} is damaged; let the node rejoin its cluster with an empty folder") from error
+    if index in checkpoints(folder.path):
+        shutil.rmtree(folder.live, ignore_errors=True)
+        (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
+        sync_folder(folder.path)
+    intent.unlink()
+    sync_folder(folder.path)
+
+
+def require_space(folder: Path, needed_bytes: int = 0) -> None:
+    """Raise StageRefused unless writing `needed_bytes` would leave enough space for the journal."""
+    free = shutil.disk_usage(folder).free
+    if free - needed_bytes < SPARE_BYTES:
+        raise StageRefused(
+            f"there is not enough space in {folder}: {free >> 20} MiB are free, {needed_bytes >> 20} MiB are needed,"
+            f" and {SPARE_BYTES >> 20} MiB must stay free"
+        )
+
+
+@contextmanager
+def _translate_store_full() -> Iterator[None]:
+    """Translate StoreFull to StageRefused. A quota can allow less than the disk's free space."""
+    try:
+        yield
+    except StoreFull as error:
+        raise StageRefused(str(error)) from error
+
+
+class StageDraft:
+    """A state that is being staged. Only one thread may use it at a time."""
+
+    def __init__(self, staged: Path, name: str) -> None:
+        self.folder = staged / name
+        self.whole = self.folder / _CHECKPOINT  # holds the state once it is finished
+        shutil.rmtree(self.folder, ignore_errors=True)
+        (self.folder / _LIVE).mkdir(mode=0o700, parents=True)
+        (self.folder / _CHECKPOINT).mkdir(mode=0o700)
+        self.store = LMDBBackend(self.folder / _CHECKPOINT)
+        self._since_look = _STRIDE_BYTES
+
+    def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
+        """Append records, which must be in key order. Raises StageRefused if the disk fills up."""
+        self._look()
+        with _translate_store_full():
+            self.store.append(records)
+        self._since_look += sum([len(key) + len(record) for key, record in records])
+
+    def put(self, changes: Iterable[Change]) -> None:
+        """Write a few records in any key order. Raises StageRefused if the disk fills up."""
+        self._look()
+        with _translate_store_full():
+            self.store.apply(list(changes))
+
+    def _look(self) -> None:
+        if self._since_look >= _STRIDE_BYTES:
+            self._since_look = 0
+            self.store.sync()
+            require_space(self.folder)
+
+    def free_bytes(self) -> int:
+        """Return the free disk space."""
+        return shutil.disk_usage(self.folder).free
+
+    def finish(self) -> None:
+        """Create and sync both copies. Raises StageRefused if the disk fills up."""
+        self.store.sync()
+        self.store.close()
+        file = self.folder / _CHECKPOINT / DATA_FILE
+        (file.parent / "lock.mdb").unlink(missing_ok=True)
+        require_space(self.folder, file.stat().st_size)
+        copy_file(file, self.folder / _LIVE / DATA_FILE)
+        for part in (_CHECKPOINT, _LIVE):
+            sync_folder(self.folder / part)
+        sync_folder(self.folder)
+
+    def discard(self) -> None:
+        """Delete the draft. Idempotent."""
+        self.store.close()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+class FileStages:
+    """A node's staged states. Used on the event loop thread; copying and receiving run on a background thread."""
+
+    def __init__(self, folder: Folder, backend: LMDBBackend) -> None:
+        self._folder = folder.path
+        self.folder = folder.path / STAGED
+        self.folder.mkdir(mode=0o700, exist_ok=True)
+        self._backend = backend
+        self._executor = ThreadPoolExecutor(1, thread_name_prefix="stage")
+        self._held = {bytes.fromhex(path.name) for path in self.folder.iterdir() if _is_id(path.name)}
+        self._open: dict[bytes, _Shared] = {}
+
+    def close(self) -> None:
+        """Close the open states and wait for the background thread to finish."""
+        for shared in list(self._open.values()):
+            shared.close()
+        self._executor.shutdown(wait=True)
+
+    # Interface for consensus
+
+    def has(self, stage: bytes) -> bool:
+        """Return whether a state is completely staged."""
+        return stage in self._held
+
+    def receive(self, stage: bytes) -> "StageReceiver":
+        """Open a writer for an incoming state."""
+        return StageReceiver(self, stage, self._executor)
+
+    def open(self, stage: bytes) -> StreamReader:
+        """Open a staged state for sending to a peer."""
+        shared = self._open.get(stage)
+        if shared is None:
+            shared = self._open[stage] = _Shared(
+                self.folder / stage.hex() / _CHECKPOINT, lambda: self._on_stage_closed(stage)
+            )
+        return StreamReader(shared.moment(), 0, 0, SNAPSHOT_WINDOW_BYTES)
+
+    def keep(self, stages: set[bytes]) -> None:
+        """Delete all staged states except `stages`."""
+        for stage in self._held - stages:
+            self._held.discard(stage)
+            self._close_stage(stage)
+            self._executor.submit(shutil.rmtree, self.folder / stage.hex(), ignore_errors=True)
+
+    def adopt(self, draft: StageDraft, stage: bytes) -> None:
+        """Store a finished draft under the ID `stage`."""
+        draft.folder.rename(self.folder / stage.hex())
+        sync_folder(self.folder)
+        self._held.add(stage)
+
+    def install(self, stage: bytes, index: int, term: int) -> None:
+        """Replace the store with a staged state, as the effect of the entry at `index`.
+
+        The cluster's configuration is preserved. Every generation counter is raised above any value seen on this node.
+        Raises StoreFull without changing the store if there is no space for the intent.
+        """
+        self._close_stage(stage)
+        source = self.folder / stage.hex()
+        for part in (_CHECKPOINT, _LIVE):
+            complete(source / part, self._backend, index, term)
+        declare(self._folder / INTENT, index)
+        target = self._folder / f"{PREFIX}{index:020d}"
+        shutil.rmtree(target, ignore_errors=True)
+        (source / _CHECKPOINT).rename(target)
+        sync_folder(self._folder)
+        retired = self._backend.adopt(source / _LIVE / DATA_FILE)
+        (self._folder / INTENT).unlink()
+        sync_folder(self._folder)
+        self._held.discard(stage)
+        self._executor.submit(_delete_replaced_files, self._folder, source, retired, index)
+
+    def _close_stage(self, stage: bytes) -> None:
+        shared = self._open.get(stage)
+        if shared is not None:
+            shared.close()
+
+    def _on_stage_closed(self, stage: bytes) -> None:
+        self._open.pop(stage, None)
+
+
+class _Shared:
+    """A staged store shared by several readers, because LMDB opens a file once per process. `closed` is called once."""
+
+    def __init__(self, folder: Path, closed: Callable[[], None]) -> None:
+        self._store = LMDBBackend(folder, read_only=True)
+        self._closed = closed
+        self._readers = 0
+        self._is_open = True
+
+    def moment(self) -> "_SharedMoment":
+        """Return a view of the store for one reader."""
+        self._readers += 1
+        return _SharedMoment(self._store, self._release_reader)
+
+    def _release_reader(self) -> None:
+        self._readers -= 1
+        if not self._readers:
+            self.close()
+
+    def close(self) -> None:
+        """Close the store, invalidating its readers. Idempotent."""
+        if self._is_open:
+            self._is_open = False
+            self._store.close()
+            self._closed()
+
+
+class _SharedMoment:
+    def __init__(self, store: LMDBBackend, release: Callable[[], None]) -> None:
+        self._moment = store.moment()
+        self.items = self._moment.items
+        self._release: Callable[[], None] | None = release
+
+    def close(self) -> None:
+        release, self._release = self._release, None
+        if release is not None:
+            self._moment.close()
+            release()
+
+
+class StageReceiver:
+    """Receives and stages a state from another node."""
+
+    def __init__(self, stages: FileStages, stage: bytes, executor: ThreadPoolExecutor) -> None:
+        self._stages = stages
+        self._stage = stage
+        self._executor = executor
+        self._parser = Parser()
+        self._draft: StageDraft | None = None
+        self._is_closed = False
+
+    def write(self, data: bytes, stored: Stored) -> None:
+        """Queue the next chunk and call `stored` with the result."""
+        _notify_when_done(self._executor.submit(self._put, data), stored)
+
+    def finish(self, stored: Stored) -> None:
+        """Verify the hash, sync the state and store it under its ID."""
+
+        def kept(error: BaseException | None) -> None:
+            draft = self._draft
+            if error is None and draft is not None and not self._is_closed:
+                try:
+                    self._stages.adopt(draft, self._stage)
+                except OSError as failure:
+                    error = failure
+            stored(error)
+
+        _notify_when_done(self._executor.submit(self._finish_draft), kept)
+
+    def close(self) -> None:
+        """Discard the state unless it has been stored under its ID."""
+        self._is_closed = True
+        self._executor.submit(self._discard_draft)
+
+    # Run on the background thread
+
+    def _put(self, data: bytes) -> None:
+        if self._draft is None:
+            self._draft = StageDraft(self._stages.folder, _RECEIVED)
+        records = self._parser.take(data)
+        if records:
+            self._draft.append(records)
+
+    def _finish_draft(self) -> None:
+        if not self._parser.is_whole or self._draft is None:
+            raise SnapshotInvalid("the snapshot is cut short")
+        self._draft.finish()
+
+    def _discard_draft(self) -> None:
+        if self._draft is not None:
+            self._draft.discard()
+            self._draft = None
+
+
+def _notify_when_done(work: Future[None], stored: Stored) -> None:
+    asyncio.wrap_future(work).add_done_callback(lambda done: stored(done.exception()))
+
+
+def complete(folder: Path, before: Backend, index: int, term: int) -> None:
+    """Write the applied index, the configuration and new generation counters to a staged store. Idempotent."""
+    # Sync each transaction: after a power failure, the presence of the index implies that the entire tree was written.
+    store = LMDBBackend(folder, is_durable=True)
+    try:
+        applied = _APPLIED.pack(index, term)
+        if store.get(APPLIED_KEY) != applied:
+            changes: list[Change] = [(APPLIED_KEY, applied), (MEMBERS_KEY, before.get(MEMBERS_KEY))]
+            names = {GENERATION_PREFIX + name for name in GENERATION_CLASSES.values()}
+            for key in sorted(names | _list_generation_keys(before) | _list_generation_keys(store)):
+                records = (before.get(key), store.get(key))
+                counts = [0 if record is None else INDEX.unpack(record)[0] for record in records]
+                changes.append((key, INDEX.pack(max(counts) + 1)))
+            store.apply(changes)
+    finally:
+        store.close()
+    (folder / "lock.mdb").unlink(missing_ok=True)
+
+
+def _list_generation_keys(backend: Backend) -> set[bytes]:
+    seek, found = backend.seeker(), set()
+    key = seek(GENERATION_PREFIX)
+    while key is not None and key.startswith(GENERATION_PREFIX):
+        found.add(key)
+        key = seek(key + b"\x00")
+    return found
+
+
+def _delete_replaced_files(folder: Path, source: Path, retired: Path, index: int) -> None:
+    """Delete the leftovers of a restore: the staging directory, the previous store and its checkpoints."""
+    retired.unlink(missing_ok=True)
+    shutil.rmtree(source, ignore_errors=True)
+    for older, path in checkpoints(folder).items():
+        if older < index:
+            shutil.rmtree(path, ignore_errors=True)
+
+
+def _is_id(name: str) -> bool:
+    return len(name) == 32 and all(character in "0123456789abcdef" for character in name)

@@ -1,0 +1,100 @@
+"""The Raft state machine: applies the four kinds of log entries to the store."""
+
+from collections.abc import Callable
+from typing import Final, Protocol
+
+from strongroom_cluster.errors import CommandInvalid
+from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.raft.context import SnapshotWriter, Stages
+from strongroom_cluster.raft.membership import MEMBERS_KEY, decode_members
+from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_MEMBERS, KIND_NOTHING, KIND_RESTORE
+from strongroom_cluster.raft.replication.progress import SnapshotReader
+
+
+class Snapshots(Protocol):
+    """Creates and receives snapshots of the store."""
+
+    def open_reader(self) -> SnapshotReader:
+        """Open a reader on the current state."""
+        ...
+
+    def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> SnapshotWriter:
+        """Open a writer for an incoming snapshot. `installed` is called once the snapshot has replaced the store."""
+        ...
+
+
+class InstallableStages(Stages, Protocol):
+    """Staged states that can replace the store."""
+
+    def install(self, stage: bytes, index: int, term: int) -> None:
+        """Replace the store with a staged state, as the effect of the entry at `index`."""
+        ...
+
+
+class RaftMachine:
+    """Applies commands and configurations to the store, and provides its snapshots.
+
+    The `on_replaced` callbacks run after a restore or a leader's snapshot has replaced the entire store. `era` counts
+    these replacements: data read in one era must not be written in another, or sent together with data read in another.
+    `is_restored` is true if the last replacement was a restore.
+    """
+
+    def __init__(self, machine: StateMachine, snapshots: Snapshots, stages: InstallableStages) -> None:
+        self.machine: Final = machine
+        self.stages: Stages = stages
+        self.era = 0
+        self.is_restored = False
+        self.on_replaced: list[Callable[[], None]] = []
+        self._stages = stages
+        self._snapshots = snapshots
+
+    @property
+    def applied_index(self) -> int:
+        """Return the index of the last applied entry."""
+        return self.machine.applied_index
+
+    @property
+    def applied_term(self) -> int:
+        """Return the term of the last applied entry."""
+        return self.machine.applied_term
+
+    def members(self) -> bytes | None:
+        """Return the latest applied configuration."""
+        return self.machine.backend.get(MEMBERS_KEY)
+
+    def apply(self, index: int, term: int, kind: int, payload: bytes) -> None:
+        """Apply an entry. Raises CommandInvalid without changing anything."""
+        if kind == KIND_COMMAND:
+            self.machine.apply(index, term, payload)
+        elif kind == KIND_MEMBERS:
+            decode_members(payload)
+            self.machine.advance(index, term, [(MEMBERS_KEY, payload)])
+        elif kind == KIND_NOTHING:
+            self.machine.begin(index, term)
+        elif kind == KIND_RESTORE:
+            self._restore(index, term, payload)
+        else:
+            raise CommandInvalid(f"entry {index} is of kind {kind}, which this program does not know")
+
+    def open_snapshot(self) -> SnapshotReader:
+        """Open a snapshot of the current state that can be read while the store changes."""
+        return self._snapshots.open_reader()
+
+    def begin_snapshot(self, index: int, term: int) -> SnapshotWriter:
+        """Prepare to receive the snapshot at `index`."""
+        return self._snapshots.open_writer(index, term, lambda: self._on_installed(is_restored=False))
+
+    def _restore(self, index: int, term: int, stage: bytes) -> None:
+        if index != self.machine.applied_index + 1:
+            raise ValueError(f"entry {index} does not follow {self.machine.applied_index}")
+        if not self._stages.has(stage):
+            raise CommandInvalid(f"entry {index} restores a snapshot that is not staged here")
+        self._stages.install(stage, index, term)
+        self._on_installed(is_restored=True)
+
+    def _on_installed(self, *, is_restored: bool) -> None:
+        self.is_restored = is_restored
+        self.machine.reload()
+        self.era += 1
+        for listener in self.on_replaced:
+            listener()

@@ -1,0 +1,102 @@
+"""Track what a request has written, and which uncommitted writes it has read.
+
+The request handler sets `CURRENT` for its task. A request that has written nothing may be retried on another node. One
+that has written, or whose writes have an unknown outcome, must not be: it could take effect twice.
+
+A transaction also sees other requests' uncommitted writes. If it writes, the log guarantees that it commits only if
+they do. If it does not write, as when it fails with "already exists", its response must wait until they commit.
+"""
+
+from collections.abc import Callable
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Final
+
+from strongroom_storage.errors import CommitUnknown, LogFull, NotActive, StorageError
+from strongroom_storage.write_future import Ticket
+
+
+@dataclass(slots=True)
+class Changes:
+    """The writes of one request. `index` is that of its latest committed write, or 0.
+
+    `era` is the log's era when the request started. If the era changes, everything that the request read is stale.
+    """
+
+    era: int = 0
+    index: int = 0
+    pending: int = 0
+    is_uncertain: bool = False
+    has_acted: bool = False
+    basis: Ticket | None = None
+    """The latest write that was in flight when this request opened a transaction."""
+    request: str = ""
+    """The ID of a forwarded request that its sender traces in the log (`traces.py`); otherwise empty."""
+    is_over: Callable[[], bool] = bool
+    """For a traced request: whether this node has lost leadership since it arrived, even if only temporarily."""
+
+    @property
+    def is_nothing(self) -> bool:
+        """Return whether the request certainly had no effect and will have none, so that a retry is safe."""
+        return not (self.index or self.pending or self.is_uncertain or self.has_acted)
+
+    def follow(self, ticket: Ticket) -> None:
+        """Track a write. Its outcome also covers all uncommitted writes that it was based on."""
+        self.basis = None
+        self.pending += 1
+        ticket.on_settled(lambda: self._record_outcome(ticket))
+
+    def look_over(self, newest: Ticket) -> None:
+        """Record that a new transaction sees all writes up to `newest`.
+
+        Raises NotActive if an earlier transaction saw a write that failed, because nothing derived from it may be
+        written. Also raises NotActive if leadership was interrupted since the request was forwarded, because the sender
+        may have retried it on another node.
+        """
+        if self.basis is not None and self.basis.error is not None:
+            raise NotActive("what this request has seen never happened")
+        if self.request and self.is_over():
+            raise NotActive("the node that has sent this request looks elsewhere by now")
+        if not newest.is_settled:
+            self.basis = newest
+
+    async def stand(self) -> None:
+        """Wait until all writes that the request has seen are committed.
+
+        If one fails, the request's results must be discarded. Raises NotActive if the request can be retried, LogFull
+        if a retry would not help, or CommitUnknown if the request has had effects of its own.
+        """
+        if self.basis is None:
+            return
+        try:
+            await self.basis
+        except StorageError as error:
+            if not self.is_nothing:
+                raise CommitUnknown("a write that this request rests on was refused or lost") from error
+            if isinstance(error, LogFull):
+                raise
+            raise NotActive("a write that this answer rests on was refused or lost") from error
+
+    def _record_outcome(self, ticket: Ticket) -> None:
+        self.pending -= 1
+        if ticket.error is None:
+            self.index = max(self.index, ticket.result())
+        else:
+            self.is_uncertain = self.is_uncertain or isinstance(ticket.error, CommitUnknown)
+
+
+CURRENT: Final[ContextVar[Changes | None]] = ContextVar("changes", default=None)
+
+
+async def stand() -> None:
+    """Wait until all writes that the current request has seen are committed and applied."""
+    changes = CURRENT.get()
+    if changes is not None:
+        await changes.stand()
+
+
+def note_act() -> None:
+    """Mark the current request as having a side effect outside the store, such as a membership change."""
+    changes = CURRENT.get()
+    if changes is not None:
+        changes.has_acted = True

@@ -1,0 +1,1 @@
+"""Joining a cluster: the side of the new node and the side of the active node."""

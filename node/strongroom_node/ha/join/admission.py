@@ -1,0 +1,152 @@
+"""Admit new nodes on the active node: issue join challenges and verify the responses."""
+
+import base64
+import binascii
+from collections.abc import Callable
+from typing import Any, Final, Protocol
+
+import structlog
+
+from strongroom_cluster.autopilot import PeerStatus
+from strongroom_cluster.join import Candidate, Challenger, JoinRefused, derive_join_key, require_admissible
+from strongroom_cluster.raft.log import RaftLog
+from strongroom_cluster.raft.membership import Members
+from strongroom_node.ha.cluster_ca import AuthorityStore
+from strongroom_node.ha.log_limiter import Repeats
+from strongroom_node.ha.members import Membership
+from strongroom_node.ha.roster import NodeRecord, Roster
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.seal.shares import SharePlan
+
+_log = structlog.get_logger("core.ha")
+
+TEXT_CHARACTERS_MAX: Final = 4096
+"""Limit on a base64 challenge or response. Both are far smaller."""
+
+
+class SealFacts(Protocol):
+    """The cluster's seal configuration, used to admit joining nodes and to check that a snapshot can be unsealed."""
+
+    def join_record(self) -> tuple[str, SharePlan, bytes]:
+        """Return the seal type, its key share configuration, and the wrapped join key."""
+        ...
+
+    @property
+    def seal_records(self) -> tuple[bytes, ...]:
+        """Return the storage keys of the records that hold the seal configuration and the wrapped keys."""
+        ...
+
+    async def require_restorable(self, find: Callable[[bytes], bytes | None]) -> None:
+        """Raise BadRequest if the seal evidently could not unseal a store with these records."""
+        ...
+
+
+class Admission:
+    """Issues join challenges and adds members. `monotonic` returns monotonic seconds."""
+
+    def __init__(
+        self,
+        barrier: Barrier,
+        log: RaftLog,
+        membership: Membership,
+        authority: AuthorityStore,
+        roster: Roster,
+        seal_facts: SealFacts,
+        monotonic: Callable[[], float],
+    ) -> None:
+        self._barrier = barrier
+        self._log = log
+        self._membership = membership
+        self._authority = authority
+        self._roster = roster
+        self._seal_facts = seal_facts
+        self._monotonic = monotonic
+        self._challenger: Challenger | None = None
+        self._generation = -1
+        self._repeats = Repeats(monotonic)
+
+    def close(self) -> None:
+        """Wipe the join key, which invalidates outstanding challenges."""
+        if self._challenger is not None:
+            self._challenger.wipe()
+        self._challenger, self._generation = None, -1
+
+    def challenge(self, node_id: str) -> dict[str, Any]:
+        """Return a challenge for a node, with the data that it needs to respond. Raises BadRequest."""
+        kind, plan, wrapped = self._seal_facts.join_record()
+        try:
+            challenge = self._get_challenger().challenge(node_id, self._monotonic())
+        except JoinRefused as error:
+            raise BadRequest(str(error)) from error
+        return {
+            "challenge": base64.b64encode(challenge).decode(),
+            "join_key": base64.b64encode(wrapped).decode(),
+            "seal_config": {"type": kind, "secret_shares": plan.shares, "secret_threshold": plan.threshold},
+        }
+
+    async def answer(self, candidate: Candidate, challenge: str, proof: str) -> dict[str, Any]:
+        """Verify that a node holds the join key, add it as a learner, and return its credentials.
+
+        Raises BadRequest if the node is rejected, and Unavailable or CommitUnknown if the membership cannot change now.
+        """
+        try:
+            asked, given = _decode_base64(challenge), _decode_base64(proof)
+            self._get_challenger().require_answer(asked, given, candidate, self._monotonic())
+            await self._add_learner(candidate)
+            credentials = self._authority.credentials(candidate.node_id)
+            if credentials is None:
+                raise Unavailable("the cluster has no certificate authority yet")
+            grant = self._get_challenger().seal_grant(asked, candidate, credentials, self._log.members)
+        except JoinRefused as error:
+            self._repeats.tell(_log.warning, "node not let in", node_id=candidate.node_id[:64], reason=str(error))
+            raise BadRequest(str(error)) from error
+        _log.info("node let in", node_id=candidate.node_id, address=candidate.address, non_voter=candidate.non_voter)
+        return {"grant": base64.b64encode(grant).decode()}
+
+    async def _add_learner(self, candidate: Candidate) -> None:
+        """Add the node as a learner. Autopilot promotes it once it has caught up and is stable."""
+        members = self._log.members
+        require_admissible(members, candidate, self._log.peers())
+        self._membership.require_open()
+        await self._roster.note(
+            candidate.node_id,
+            NodeRecord(cluster_address=f"https://{candidate.address}", non_voter=candidate.non_voter),
+        )
+        if candidate.node_id in members:
+            # The node may return with an empty disk, so its earlier acknowledgments must not count.
+            await self._membership.change(lambda now: _remove_predecessor(now, candidate, self._log.peers()))
+            _log.info("member of this name removed, it comes back empty", node_id=candidate.node_id)
+        await self._membership.change(lambda now: _add_candidate(now, candidate))
+
+    def _get_challenger(self) -> Challenger:
+        """Return the challenger for the current root key."""
+        generation = self._barrier.generation("keys")
+        if self._challenger is None or generation != self._generation:
+            self.close()
+            self._challenger = Challenger(derive_join_key(self._barrier.keys.root_key()))
+            self._generation = generation
+        return self._challenger
+
+
+def _add_candidate(members: Members, candidate: Candidate) -> Members:
+    """Return the members with the candidate as a learner. Raises JoinRefused if it is no longer admissible."""
+    require_admissible(members, candidate)
+    return members.with_learner(candidate.node_id, candidate.address)
+
+
+def _remove_predecessor(members: Members, candidate: Candidate, peers: list[PeerStatus]) -> Members:
+    """Return the members without the old node of the candidate's ID.
+
+    Raises JoinRefused if that is no longer allowed.
+    """
+    require_admissible(members, candidate, peers)
+    return members.without(candidate.node_id)
+
+
+def _decode_base64(text: str) -> bytes:
+    """Decode a base64 value. Raises BadRequest."""
+    try:
+        return base64.b64decode(text[:TEXT_CHARACTERS_MAX], validate=True)
+    except (binascii.Error, ValueError) as error:
+        raise BadRequest("challenge and answer must be base64") from error

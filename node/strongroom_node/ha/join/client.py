@@ -1,0 +1,197 @@
+"""The joining node's side of a join: find a member, prove access to the seal, and receive credentials.
+
+Until it is unsealed, the node holds only an invitation, which identifies the cluster's seal and the key shares that it
+needs.
+"""
+
+import base64
+import binascii
+import os
+import ssl
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+import structlog
+
+from strongroom_cluster.join import Candidate, Grant, JoinFailed, answer, open_grant
+from strongroom_node.ha.join.targets import JoinTarget
+from strongroom_node.ha.log_limiter import Repeats
+from strongroom_node.sdk.errors import RequestError
+from strongroom_node.sdk.loading import load
+from strongroom_storage.crypto.secret import SecretBytes
+from strongroom_storage.seal.shares import SharePlan
+
+if TYPE_CHECKING:
+    import aiohttp
+
+_log = structlog.get_logger("core.ha")
+
+ASK_SECONDS_MAX: Final = 10.0
+REPLY_BYTES_MAX: Final = 1 << 20
+_SHARES_MAX: Final = 255
+_CHALLENGE: Final = "sys/storage/raft/bootstrap/challenge"
+_ANSWER: Final = "sys/storage/raft/bootstrap/answer"
+
+
+class JoinUnanswered(Exception):
+    """No member was reachable, or none accepted this node. The message gives the reason, for logs and the operator."""
+
+
+@dataclass(frozen=True, slots=True)
+class Invitation:
+    """A member's response to a join attempt: its address, the seal configuration, and the wrapped join key."""
+
+    target: JoinTarget
+    address: str
+    seal_kind: str
+    plan: SharePlan
+    wrapped_join_key: bytes = field(repr=False)
+
+
+class Asking:
+    """The join client. It contacts `targets` in order on behalf of `candidate`."""
+
+    def __init__(self, candidate: Candidate, targets: Sequence[JoinTarget]) -> None:
+        self.candidate = candidate
+        self._targets = tuple(targets)
+        self._repeats = Repeats(time.monotonic)
+
+    async def invitation(self) -> Invitation:
+        """Return an invitation from the first target that provides one. Raises JoinUnanswered."""
+        reasons = []
+        for target in self._targets:
+            try:
+                addresses = await target.addresses()
+            except OSError as error:
+                reasons.append(f"{target.discovery and 'auto_join'}: {error}")
+                continue
+            for address in addresses:
+                try:
+                    return _parse_invitation(target, address, await self._request_challenge(target, address))
+                except (JoinUnanswered, RequestError) as error:
+                    reasons.append(f"{address}: {_format_error(error)}")
+        raise JoinUnanswered("; ".join(reasons) or "there is nobody to ask")
+
+    async def grant(self, invitation: Invitation, join_key: SecretBytes) -> Grant:
+        """Prove possession of the join key and return the grant. Raises JoinUnanswered."""
+        try:
+            return await self._request_grant(invitation, join_key)
+        except JoinUnanswered as error:
+            told = {"address": invitation.address, "reason": str(error)}
+            self._repeats.tell(_log.info, "invitation not kept, others are asked", **told)
+            return await self._request_grant(await self.invitation(), join_key)
+
+    async def _request_grant(self, invitation: Invitation, join_key: SecretBytes) -> Grant:
+        candidate = self.candidate
+        told = await self._request_challenge(invitation.target, invitation.address)
+        challenge = _decode_field(told, "challenge")
+        try:
+            proof = answer(join_key, challenge, candidate)
+            body = {
+                "server_id": candidate.node_id,
+                "cluster_addr": candidate.address,
+                "non_voter": candidate.non_voter,
+                "format": candidate.reads,
+                "challenge": base64.b64encode(challenge).decode(),
+                "answer": base64.b64encode(proof).decode(),
+            }
+            granted = await self._post(invitation.target, invitation.address, _ANSWER, body)
+            return open_grant(join_key, _decode_field(granted, "grant"), challenge, candidate)
+        except JoinFailed as error:
+            raise JoinUnanswered(str(error)) from error
+
+    async def _request_challenge(self, target: JoinTarget, address: str) -> dict[str, Any]:
+        return await self._post(target, address, _CHALLENGE, {"server_id": self.candidate.node_id})
+
+    async def _post(self, target: JoinTarget, address: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
+        """Send a POST request and return the response's `data`. Raises JoinUnanswered."""
+        await load("aiohttp")
+        import aiohttp  # noqa: PLC0415  -- loaded above; only a joining node needs it
+
+        timeout = aiohttp.ClientTimeout(total=ASK_SECONDS_MAX)
+        url = f"{address.rstrip('/')}/v1/{path}"
+        tls: Any = target.context() if address.startswith("https:") else False
+        try:
+            async with (
+                aiohttp.ClientSession(timeout=timeout) as session,
+                session.post(
+                    url,
+                    data=msgspec.json.encode(body),
+                    headers={"Content-Type": "application/json", "X-Vault-Request": "true"},
+                    ssl=tls,
+                    server_hostname=target.tls_server_name or None if tls else None,
+                    allow_redirects=True,
+                    max_redirects=2,
+                ) as reply,
+            ):
+                content = await _read_body(reply)
+                status = reply.status
+        except TimeoutError as error:
+            raise JoinUnanswered("no answer in time") from error
+        except (aiohttp.ClientError, OSError) as error:
+            raise JoinUnanswered(_describe_connection_error(error)) from error
+        return _parse_response(status, content)
+
+
+def _describe_connection_error(error: Exception) -> str:
+    """Describe a connection error with a stable message. aiohttp's own messages contain memory addresses."""
+    cause = getattr(error, "certificate_error", None) or getattr(error, "os_error", None)
+    if isinstance(cause, OSError) and not isinstance(cause, ssl.SSLError) and cause.errno and cause.errno > 0:
+        return os.strerror(cause.errno)
+    return str(cause or error) or type(error).__name__
+
+
+async def _read_body(reply: "aiohttp.ClientResponse") -> bytes:
+    parts = bytearray()
+    async for part in reply.content.iter_chunked(1 << 16):
+        parts += part
+        if len(parts) > REPLY_BYTES_MAX:
+            raise JoinUnanswered("the answer is too long")
+    return bytes(parts)
+
+
+def _parse_response(status: int, content: bytes) -> dict[str, Any]:
+    try:
+        told = msgspec.json.decode(content)
+    except msgspec.DecodeError as error:
+        raise JoinUnanswered(f"status {status}, and no JSON") from error
+    data = told.get("data") if isinstance(told, dict) else None
+    if status != 200 or not isinstance(data, dict):
+        errors = told.get("errors") if isinstance(told, dict) else None
+        words = "; ".join(str(each) for each in errors[:4]) if isinstance(errors, list) else ""
+        raise JoinUnanswered(f"status {status} {words}".strip()[:400])
+    return data
+
+
+def _parse_invitation(target: JoinTarget, address: str, told: dict[str, Any]) -> Invitation:
+    seal = told.get("seal_config")
+    kind, shares, threshold = (
+        (seal.get("type"), seal.get("secret_shares"), seal.get("secret_threshold"))
+        if isinstance(seal, dict)
+        else (None, None, None)
+    )
+    if not (
+        isinstance(kind, str)
+        and isinstance(shares, int)
+        and isinstance(threshold, int)
+        and 0 <= threshold <= shares <= _SHARES_MAX
+    ):
+        raise JoinUnanswered("the answer does not tell the seal")
+    return Invitation(target, address, kind, SharePlan(shares, threshold), _decode_field(told, "join_key"))
+
+
+def _decode_field(told: dict[str, Any], name: str) -> bytes:
+    text = told.get(name)
+    try:
+        if isinstance(text, str):
+            return base64.b64decode(text, validate=True)
+    except (binascii.Error, ValueError):
+        pass
+    raise JoinUnanswered(f"the answer has no {name}")
+
+
+def _format_error(error: Exception) -> str:
+    return "; ".join(error.messages) if isinstance(error, RequestError) else str(error)

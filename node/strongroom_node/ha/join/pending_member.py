@@ -1,0 +1,80 @@
+"""The state that unsealing needs for a node that has an invitation but is not a member yet."""
+
+import asyncio
+from typing import Final
+
+import structlog
+
+from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.raft.store import RaftStore
+from strongroom_node.ha.join.client import Asking, Invitation, JoinUnanswered
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_storage.crypto.secret import SecretBytes
+from strongroom_storage.seal.shares import SharePlan
+
+_log = structlog.get_logger("core.ha")
+
+ARRIVAL_SECONDS_MAX: Final = 600.0
+"""Timeout for the cluster's data to arrive, as a snapshot or as log entries."""
+
+_PAUSE_SECONDS: Final = 1.0
+
+
+class Newcomer:
+    """Holds an invitation until the node is unsealed."""
+
+    def __init__(self, asking: Asking, invitation: Invitation, store: RaftStore) -> None:
+        self._asking = asking
+        self._invitation = invitation
+        self._store = store
+        self._arrival: asyncio.Timeout | None = None
+
+    @property
+    def seal_kind(self) -> str:
+        """Return the cluster's seal type."""
+        return self._invitation.seal_kind
+
+    @property
+    def plan(self) -> SharePlan:
+        """Return the number of key shares and the threshold."""
+        return self._invitation.plan
+
+    @property
+    def wrapped_join_key(self) -> bytes:
+        """Return the join key that the seal must decrypt."""
+        return self._invitation.wrapped_join_key
+
+    async def enter(self, join_key: SecretBytes) -> None:
+        """Join the cluster and wait for its data to arrive. Raises BadRequest or Unavailable."""
+        try:
+            grant = await self._asking.grant(self._invitation, join_key)
+        except JoinUnanswered as error:
+            raise BadRequest(f"failed to join raft cluster: {error}") from error
+        _log.info("let in", members=",".join(grant.members.addresses))
+        store = self._store
+        await store.enter(grant.credentials)
+        try:
+            async with asyncio.timeout(ARRIVAL_SECONDS_MAX) as self._arrival:
+                while not await self._is_up_to_date():
+                    await store.log.until_applied(store.log.applied_index + 1, _PAUSE_SECONDS)
+        except TimeoutError as error:
+            await store.leave()
+            raise Unavailable("let in, but the cluster's data did not arrive in time") from error
+        finally:
+            self._arrival = None
+
+    def give_up(self) -> None:
+        """Stop waiting for the data, because the node is shutting down."""
+        if self._arrival is not None:
+            self._arrival.reschedule(0)
+
+    async def _is_up_to_date(self) -> bool:
+        """Return whether this node has applied every write that was acknowledged when it was admitted.
+
+        Earlier entries must not be acted on: they may hold old keys or the removal of a previous node with this ID.
+        """
+        try:
+            await self._store.log.read_index()
+        except ProposalRefused:
+            return False
+        return self._store.barrier.keyring.is_initialized

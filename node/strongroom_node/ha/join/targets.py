@@ -1,0 +1,96 @@
+"""The addresses at which a joining node may find its cluster, and the certificates to trust there."""
+
+import asyncio
+import socket
+import ssl
+from dataclasses import dataclass, field
+from typing import Final
+from urllib.parse import urlsplit
+
+from strongroom_cluster.tcp_ports import read_port
+from strongroom_node.sdk.certificates import load_certificate, trust
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.crypto.secret import SecretBytes
+
+ADDRESSES_MAX: Final = 64
+API_PORT: Final = 8200
+
+
+@dataclass(frozen=True, slots=True)
+class JoinTarget:
+    """A node to contact or, with `discovery`, an `auto_join` query for several. Certificates and the key are PEM."""
+
+    api_address: str = ""
+    tls_server_name: str = ""
+    ca_certificate: str = ""
+    client_certificate: str = ""
+    client_key: SecretBytes = field(default_factory=lambda: SecretBytes(b""), repr=False)
+    discovery: str = field(default="", repr=False)
+    scheme: str = "https"
+    port: int = API_PORT
+
+    def checked(self) -> "JoinTarget":
+        """Validate and return this target. Raises BadRequest."""
+        if self.discovery:
+            parse_discovery(self.discovery)
+            if self.scheme not in {"http", "https"}:
+                raise BadRequest("auto_join_scheme must be http or https")
+        else:
+            _require_url(self.api_address)
+        if bool(self.client_certificate) != bool(len(self.client_key)):
+            raise BadRequest("leader_client_cert and leader_client_key belong together")
+        self.context()
+        return self
+
+    def context(self) -> ssl.SSLContext:
+        """Create the TLS context for the target's API, trusting the given CA or else the system's CAs.
+
+        Raises BadRequest for unusable certificates.
+        """
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        try:
+            if self.ca_certificate:
+                trust(context, self.ca_certificate)
+            else:
+                context.load_default_certs()
+            if self.client_certificate:
+                load_certificate(context, self.client_certificate, self.client_key.reveal().decode())
+        except (OSError, ValueError) as error:  # ssl.SSLError is an OSError; the message holds no secret
+            raise BadRequest(f"the certificates for joining cannot be used: {error}") from error
+        return context
+
+    async def addresses(self) -> list[str]:
+        """Return the URLs to try, in order. Raises OSError if a name cannot be resolved."""
+        if not self.discovery:
+            return [self.api_address]
+        name, port = parse_discovery(self.discovery)
+        loop = asyncio.get_running_loop()
+        found = await loop.getaddrinfo(name, port or self.port, type=socket.SOCK_STREAM)
+        hosts = dict.fromkeys((str(address[0]), int(address[1])) for *_, address in found)
+        return [f"{self.scheme}://{_bracket_ipv6(host)}:{number}" for host, number in list(hosts)[:ADDRESSES_MAX]]
+
+
+def parse_discovery(text: str) -> tuple[str, int]:
+    """Parse `provider=dns name=... [port=...]` into a name and a port (0 for the default). Raises BadRequest."""
+    pairs = dict(part.partition("=")[::2] for part in text.split())
+    provider, name, port = pairs.pop("provider", ""), pairs.pop("name", ""), read_port(pairs.pop("port", "0"))
+    if provider != "dns":
+        raise BadRequest(f'auto_join provider "{provider[:40]}" is not available in this version; there is dns')
+    if not name or pairs or port is None:
+        raise BadRequest("auto_join for dns is: provider=dns name=NAME [port=PORT]")
+    return name, port
+
+
+def _require_url(address: str) -> None:
+    try:
+        parts = urlsplit(address)
+        is_usable = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        is_usable = False
+    if not is_usable or not address.isprintable():
+        raise BadRequest("leader_api_addr must be a URL: https://host:port")
+
+
+def _bracket_ipv6(host: str) -> str:
+    return f"[{host}]" if ":" in host else host

@@ -1,0 +1,138 @@
+"""Distribute a new root key to the other members before it takes effect, and later to members that missed it.
+
+The key is sent over the cluster port, encrypted under key terms that the receiver has, and is never stored. An attacker
+who once had a member's keys therefore cannot find it in a later copy of the store. It is sent only to a member's
+address in the configuration, never back over the caller's connection, so a stolen certificate is not enough to obtain
+it.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Final
+
+import structlog
+
+from strongroom_cluster.forwarding.outcome import Answer, Forwarded, ForwardRefused, ForwardUnknown
+from strongroom_cluster.port import ClusterStore
+from strongroom_node.ha.gateway import KIND
+from strongroom_node.sdk.errors import Unavailable
+from strongroom_storage.barrier.root_key_transfer import HANDED_OVER
+from strongroom_storage.errors import RootKeyInvalid, StorageError
+
+_log = structlog.get_logger("core.ha")
+
+HEIR: Final = {KIND: "next-root-key"}
+"""Message kind: retain the enclosed next root key. The response is empty."""
+
+ASKED: Final = {KIND: "root-key"}
+"""Message kind: send the current root key to the requesting member as `HEIR`. The empty response follows that."""
+
+ROOT_KEYS: Final = frozenset({HEIR[KIND], ASKED[KIND]})
+"""Both message kinds."""
+
+PEER_SECONDS_MAX: Final = 2.0
+"""Timeout for one member. It either responds immediately or is unreachable."""
+
+SEARCH_SECONDS_MAX: Final = 30.0
+"""A node that cannot obtain the root key within this time seals itself, so auto-unseal or operators can unseal it."""
+
+_PAUSE_SECONDS: Final = 0.25
+
+
+class Succession:
+    """One node's part in root key distribution. `lost` is called with a reason if it cannot obtain the current key."""
+
+    def __init__(self, store: ClusterStore, lost: Callable[[str], None]) -> None:
+        self._store = store
+        self._barrier = store.barrier
+        self._lost = lost
+        self._missed = asyncio.Event()
+        self._heard = 0.0  # when a root key was last received
+
+    async def hand_over(self, root_key: bytes) -> None:
+        """Send the next root key to the other members. Raises Unavailable unless a majority of voters then has it.
+
+        The next leader needs the key and gets it from one of them. If no node had it, the store would be lost.
+        """
+        own, members = self._store.settings.node_id, self._store.log.members
+        successor = self._barrier.keys.successor(root_key)
+        having = {own}
+        for node_id in members.addresses:
+            if node_id != own and await self._ask(node_id, HEIR, successor):
+                having.add(node_id)
+        if 2 * len(having & set(members.voters)) <= len(members.voters) and self._barrier.all_read(HANDED_OVER):
+            raise Unavailable("too few members can be reached to replace the root key; nothing has changed")
+        if missing := set(members.addresses) - having:
+            _log.info("members will ask for the new root key", node_ids=",".join(sorted(missing)))
+
+    def miss(self) -> None:
+        """Signal that the keyring is under a root key that this node lacks, so that `run` requests it from peers."""
+        self._missed.set()
+
+    def refresh(self) -> None:
+        """Load the keys from newly applied entries."""
+        try:
+            self._barrier.keys.refresh()
+        except RootKeyInvalid:
+            self.miss()
+
+    def replaced(self) -> None:
+        """Load the keys after the state was replaced by a restore or by another node's snapshot.
+
+        Another node's snapshot may be under a root key that this node missed. After a restore, all nodes have the
+        snapshot's keys; if those differ, no peer can supply them.
+        """
+        try:
+            self._barrier.replaced()
+        except RootKeyInvalid:
+            if self._store.log.is_restored:
+                self._lost("the restored snapshot has other keys")
+            else:
+                self.miss()
+        except StorageError as error:
+            self._lost(str(error))
+
+    async def run(self) -> None:
+        """Fetch missed root keys from peers, until cancelled."""
+        while True:
+            await self._missed.wait()
+            self._missed.clear()
+            if self._barrier.keys.is_behind:  # every entry applied during a search signals the same miss
+                await self._fetch_root_key()
+
+    async def answer(self, request: Forwarded) -> Answer:
+        """Handle another member's root key message, whether or not this node is active. Raises ForwardRefused."""
+        try:
+            if request.header.get(KIND) == HEIR[KIND]:
+                self._barrier.keys.inherit(request.payload)
+                self._heard = time.monotonic()
+            elif not await self._ask(request.peer, HEIR, self._barrier.keys.successor()):
+                raise ForwardRefused("this member does not take the root key at its address")
+        except StorageError as error:
+            raise ForwardRefused(str(error)) from error
+        return Answer({}, b"")
+
+    async def _fetch_root_key(self) -> None:
+        """Request the root key from each member in turn, the active node first, until the keyring decrypts."""
+        barrier, log, own = self._barrier, self._store.log, self._store.settings.node_id
+        began = time.monotonic()
+        while barrier.keys.is_behind:
+            if time.monotonic() - max(began, self._heard) > SEARCH_SECONDS_MAX:
+                self._lost("no member hands over the present root key")
+                return
+            for node_id in sorted(log.members.addresses, key=lambda each: each != log.leader):
+                if node_id != own and await self._ask(node_id, ASKED, b""):
+                    break  # the received key may be for a keyring that has not been replicated yet
+            await asyncio.sleep(_PAUSE_SECONDS)
+        _log.info("root key taken over from another member")
+
+    async def _ask(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:
+        """Send a message to a member and return whether it was handled successfully."""
+        address = self._store.log.members.addresses.get(node_id, "")
+        try:
+            answer = await self._store.peering.forward(node_id, address, header, payload, PEER_SECONDS_MAX)
+        except (ForwardRefused, ForwardUnknown) as error:
+            _log.debug("member does not answer", node_id=node_id, reason=str(error))
+            return False
+        return "status" not in answer.header  # a first-release node responds with an HTTP status, as to a client

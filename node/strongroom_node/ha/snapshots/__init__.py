@@ -1,0 +1,1 @@
+"""Snapshots for operators: saving, scheduling and restoring them."""

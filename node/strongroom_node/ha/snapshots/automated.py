@@ -1,0 +1,318 @@
+"""Automated snapshots: the active node saves them on a schedule and deletes the oldest ones."""
+
+import asyncio
+import contextlib
+import re
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, Protocol
+
+import structlog
+from msgspec import Struct, msgpack
+from msgspec.structs import replace
+
+from strongroom_cluster.raft.restore.staging import SPARE_BYTES
+from strongroom_node.ha.io_thread import Worker
+from strongroom_node.ha.snapshots.directory import INCOMPLETE, SUFFIX, AllowedFolders, Folder, FolderRefused, Stored
+from strongroom_node.ha.snapshots.stream import Snapshots
+from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import StorageError
+
+_log = structlog.get_logger("core.snapshot")
+
+INTERVAL_SECONDS_MIN: Final = 60
+RETAINED_MAX: Final = 1000
+SCHEDULES_MAX: Final = 64
+RETRY_SECONDS: Final = 300.0
+"""Retry delay after a failure, unless the schedule's interval is shorter."""
+
+LOOK_SECONDS_MAX: Final = 60.0
+_STRIDE_BYTES: Final = 16 << 20
+_PREFIX_CHARACTERS_MAX: Final = 100
+_ERROR_CHARACTERS_MAX: Final = 500
+_NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}")
+_FILE_PREFIX: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]*")
+_STAMP: Final = r"-\d{8}T\d{6}Z-\d+"
+
+
+class Schedule(Struct, frozen=True, kw_only=True):
+    """A snapshot schedule, with Vault's field names. `interval` is in seconds and `local_max_space` in bytes."""
+
+    interval: int = 0
+    retain: int = 1
+    path_prefix: str = ""
+    file_prefix: str = "vault-snapshot"
+    storage_type: str = ""
+    local_max_space: int = 0
+
+    def fault(self) -> str:
+        """Return the validation error, or an empty string if the schedule is valid."""
+        if self.storage_type != "local":
+            return f'storage_type "{self.storage_type[:40]}" is not available in this version; there is "local"'
+        if self.interval < INTERVAL_SECONDS_MIN:
+            return f"interval is required, and at least {INTERVAL_SECONDS_MIN} seconds"
+        if not 1 <= self.retain <= RETAINED_MAX:
+            return f"retain must be between 1 and {RETAINED_MAX}"
+        if self.local_max_space <= 0:
+            return "local_max_space is required: how many bytes the snapshots may take"
+        if not _FILE_PREFIX.fullmatch(self.file_prefix) or len(self.file_prefix) > _PREFIX_CHARACTERS_MAX:
+            return "file_prefix must consist of letters, digits, dots, dashes and underscores, without a dot first"
+        return ""
+
+
+class Outcome(Struct, frozen=True, kw_only=True):
+    """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never."""
+
+    errors: int = 0
+    tried: float = 0.0
+    started: float = 0.0
+    ended: float = 0.0
+    error: str = ""
+    url: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """A snapshot in progress."""
+
+    started: float
+    url: str
+
+
+def next_start(schedule: Schedule, outcome: Outcome, now: float) -> float:
+    """Return when the next snapshot is due. A new schedule, or one missed without a leader, is due immediately."""
+    if not outcome.tried:
+        return now
+    pause = min(schedule.interval, RETRY_SECONDS) if outcome.errors else schedule.interval
+    return outcome.tried + pause
+
+
+class Observer(Protocol):
+    """The metrics sink for automated snapshots."""
+
+    def snapshot_saved(self, name: str, seconds: float, size: int) -> None:
+        """Record a saved snapshot."""
+        ...
+
+    def snapshot_failed(self, name: str) -> None:
+        """Record a failed snapshot."""
+        ...
+
+    def snapshots_rotated(self, name: str, seconds: float) -> None:
+        """Record the deletion of a schedule's old snapshots."""
+        ...
+
+
+class AutoSnapshots:
+    """Stores the schedules and runs them on the active node. `now` returns Unix seconds."""
+
+    def __init__(
+        self,
+        barrier: Barrier,
+        snapshots: Snapshots,
+        folders: AllowedFolders,
+        observer: Callable[[], Observer],
+        now: Callable[[], float],
+    ) -> None:
+        self._schedules = barrier.view("core/raft/snapshot-auto/")
+        self._outcomes = barrier.view("core/raft/snapshot-status/")
+        self._snapshots = snapshots
+        self._folders = folders
+        self._observer = observer
+        self._now = now
+        self._worker = Worker("auto-snapshot")
+        self._attempts: dict[str, Attempt] = {}
+        self._unwritten: dict[str, Outcome] = {}  # outcomes not persisted, as on a full disk
+        self._changed = asyncio.Event()
+        self.usage: dict[str, tuple[int, int]] = {}
+        """Each schedule's file count and total bytes on this node, as of its last snapshot."""
+
+    # Configuration and status
+
+    def names(self) -> list[str]:
+        """Return the names of all schedules."""
+        return self._schedules.list_page("", limit=SCHEDULES_MAX)
+
+    def schedule(self, name: str) -> Schedule | None:
+        """Return the named schedule, or None if it does not exist."""
+        return self._schedules.get_checked(name, _decode_schedule) if _NAME.fullmatch(name) else None
+
+    def outcome(self, name: str) -> Outcome:
+        """Return the status of a schedule's latest attempts."""
+        written = self._outcomes.get_checked(name, _decode_outcome) or Outcome()
+        known = self._unwritten.get(name)
+        return known if known is not None and known.tried > written.tried else written
+
+    def attempt(self, name: str) -> Attempt | None:
+        """Return the schedule's snapshot in progress, if any. Only the active node has this information."""
+        return self._attempts.get(name)
+
+    async def configure(self, name: str, changes: dict[str, Any]) -> None:
+        """Create a schedule or update the given fields. Raises BadRequest."""
+        if not _NAME.fullmatch(name):
+            raise BadRequest("a name is 1 to 128 letters, digits, dots, dashes and underscores, without a dot first")
+        with self._schedules.transaction() as tx:
+            known = tx.get_checked(name, _decode_schedule)
+            if known is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
+                raise BadRequest(f"there are {SCHEDULES_MAX} schedules already")
+            schedule = replace(known or Schedule(), **changes)
+            if fault := schedule.fault():
+                raise BadRequest(fault)
+            try:
+                self._folders.place(schedule.path_prefix)
+            except FolderRefused as error:
+                raise BadRequest(str(error)) from error
+            tx.put(name, msgpack.encode(schedule))
+        await tx.commit()
+        self._changed.set()
+
+    async def delete(self, name: str) -> None:
+        """Delete a schedule, but not its snapshot files."""
+        if not _NAME.fullmatch(name):
+            return
+        with self._schedules.transaction() as tx:
+            tx.delete(name)
+            tx.at(self._outcomes).delete(name)
+        self._unwritten.pop(name, None)
+        await tx.commit()
+        self.usage.pop(name, None)
+
+    # Background task on the active node
+
+    async def run(self) -> None:
+        """Save the snapshots that are due, one at a time, until cancelled."""
+        while True:
+            self._changed.clear()
+            now = self._now()
+            due = sorted(
+                (next_start(schedule, self.outcome(name), now), name) for name, schedule in self._iter_schedules()
+            )
+            if due and due[0][0] <= now:
+                await self.take(due[0][1])
+                continue
+            pause = min(due[0][0] - now, LOOK_SECONDS_MAX) if due else LOOK_SECONDS_MAX
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    await self._changed.wait()
+
+    def close(self) -> None:
+        """Stop the worker thread."""
+        self._worker.close()
+
+    def _iter_schedules(self) -> Iterator[tuple[str, Schedule]]:
+        for name in self.names():
+            schedule = self.schedule(name)
+            if schedule is not None:
+                yield name, schedule
+
+    async def take(self, name: str) -> None:
+        """Save a schedule's snapshot now and record the outcome."""
+        schedule, before = self.schedule(name), self.outcome(name)
+        if schedule is None:
+            return
+        started, clock = self._now(), time.monotonic()
+        try:
+            path, size = await self._save(name, schedule, started)
+        except (OSError, FolderRefused, RequestError, StorageError) as error:
+            reason = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
+            _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=before.errors + 1)
+            self._observer().snapshot_failed(name)
+            failed = replace(before, errors=before.errors + 1, tried=started, error=reason[:_ERROR_CHARACTERS_MAX])
+            await self._record_outcome(name, failed)
+            return
+        finally:
+            self._attempts.pop(name, None)
+        _log.info("automatic snapshot saved", schedule=name, path=str(path), bytes=size)
+        self._observer().snapshot_saved(name, time.monotonic() - clock, size)
+        await self._rotate(name, schedule)
+        await self._record_outcome(
+            name, Outcome(tried=started, started=started, ended=self._now(), url=f"file://{path}")
+        )
+
+    async def _record_outcome(self, name: str, outcome: Outcome) -> None:
+        with self._outcomes.transaction() as tx:
+            if tx.at(self._schedules).get(name) is None:
+                return
+            tx.put(name, msgpack.encode(outcome))
+        self._unwritten[name] = outcome
+        try:
+            await tx.commit()
+        except StorageError as error:  # the outcome stays in memory, or it would be due again immediately
+            _log.warning("outcome of an automatic snapshot not written down", schedule=name, reason=str(error))
+        else:
+            del self._unwritten[name]
+
+    async def _save(self, name: str, schedule: Schedule, started: float) -> tuple[Path, int]:
+        """Write one snapshot file atomically and return its path and size."""
+        with await self._worker.run(Folder, self._folders.place(schedule.path_prefix)) as folder:
+            for left in await self._worker.run(folder.stored, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)):
+                await self._worker.run(folder.delete, left.name)  # left by an interrupted save
+            before = sum(
+                stored.size
+                for stored in await self._worker.run(folder.stored, _build_name_pattern(name, schedule, SUFFIX))
+            )
+            pieces = self._snapshots.pieces()
+            try:
+                first = await anext(pieces)
+                stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started))
+                final = f"{schedule.file_prefix}-{name}-{stamp}-{pieces.index}{SUFFIX}"
+                self._attempts[name] = Attempt(started, f"file://{folder.path / final}")
+                draft = final + INCOMPLETE
+                try:
+                    await self._worker.run(folder.create, draft)
+                    await self._write(first, folder, schedule, before)
+                    async for piece in pieces:
+                        await self._write(piece, folder, schedule, before + pieces.size)
+                    await self._worker.run(folder.finish, draft, final)
+                except FileExistsError:
+                    raise  # not our file, so do not delete it
+                except BaseException:
+                    folder.delete(draft)
+                    raise
+            finally:
+                pieces.close()
+            return folder.path / final, pieces.size
+
+    async def _write(self, data: bytes, folder: Folder, schedule: Schedule, total: int) -> None:
+        if total > schedule.local_max_space:
+            raise OSError(
+                f"with it the snapshots would take more than local_max_space, {schedule.local_max_space} bytes"
+            )
+        if folder.free_bytes() < SPARE_BYTES:
+            raise OSError(f"less than {SPARE_BYTES >> 20} MiB would be left in {folder.path}")
+        await self._worker.run(folder.write, data)
+
+    async def _rotate(self, name: str, schedule: Schedule) -> None:
+        """Delete the oldest snapshots in excess of `retain`."""
+        clock = time.monotonic()
+        try:
+            with await self._worker.run(Folder, self._folders.place(schedule.path_prefix)) as folder:
+                stored: list[Stored] = await self._worker.run(
+                    folder.stored, _build_name_pattern(name, schedule, SUFFIX)
+                )
+                kept = stored[-schedule.retain :]
+                for old in stored[: -schedule.retain]:
+                    await self._worker.run(folder.delete, old.name)
+                    _log.info("old automatic snapshot deleted", schedule=name, path=str(folder.path / old.name))
+        except (OSError, FolderRefused) as error:
+            _log.error("old automatic snapshots not deleted", schedule=name, reason=str(error))
+            return
+        self.usage[name] = (len(kept), sum(each.size for each in kept))
+        if len(kept) < len(stored):
+            self._observer().snapshots_rotated(name, time.monotonic() - clock)
+
+
+def _build_name_pattern(name: str, schedule: Schedule, ending: str) -> re.Pattern[str]:
+    """Return a pattern that matches this schedule's file names and no other schedule's."""
+    return re.compile(re.escape(f"{schedule.file_prefix}-{name}") + _STAMP + re.escape(ending))
+
+
+def _decode_schedule(packed: bytes) -> Schedule:
+    return msgpack.decode(packed, type=Schedule)
+
+
+def _decode_outcome(packed: bytes) -> Outcome:
+    return msgpack.decode(packed, type=Outcome)

@@ -1,0 +1,268 @@
+"""Snapshot restore on the active node: receive the archive, verify it, and install its state on the whole cluster."""
+
+import asyncio
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final, Protocol
+
+import structlog
+
+from strongroom_cluster.archive.tar import ArchiveInvalid
+from strongroom_cluster.archive.unpack import ForeignKeys, Present, Unpacked, unpack
+from strongroom_cluster.command import encode_write
+from strongroom_cluster.errors import ProposalRefused, ProposalUnknown
+from strongroom_cluster.port import ClusterStore
+from strongroom_cluster.raft.messages import STAGE_ID_BYTES
+from strongroom_cluster.raft.restore.staging import BUILT, SPARE_BYTES, UPLOAD, StageDraft, StageRefused
+from strongroom_cluster.raft.store import RaftStore
+from strongroom_node.ha.io_thread import Worker
+from strongroom_node.ha.join.admission import SealFacts
+from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
+from strongroom_node.sdk.request import Upload
+from strongroom_storage.backend import Get
+from strongroom_storage.crypto.entropy import random_bytes
+
+_log = structlog.get_logger("core.snapshot")
+
+UPLOAD_BYTES_MAX: Final = 256 << 30
+"""Limit on an archive, regardless of free space: a quarter of the LMDB map size."""
+
+_STRIDE_BYTES: Final = 16 << 20
+"""Bytes received between free space checks."""
+
+_VIEW: Final = "core/raft/"
+_NODES: Final = "nodes/"
+_CARRIED: Final = ("authorities",)
+_NODES_MAX: Final = 1024
+
+
+class Target(Protocol):
+    """Installs a restored state. Each HA storage has its own implementation."""
+
+    @property
+    def folder(self) -> Path:
+        """Return the directory in which drafts are built."""
+        ...
+
+    async def restore(self, draft: StageDraft) -> int:
+        """Replace the state on every node with a finished draft, and return the index at which it takes effect.
+
+        Raises ProposalRefused or StageRefused if nothing changed, or ProposalUnknown if the outcome is unknown.
+        """
+        ...
+
+    def end(self, reason: str) -> None:
+        """Abort the restore if that is still possible."""
+        ...
+
+
+class RaftTarget:
+    """Stages a state on a majority, then installs it with a log entry."""
+
+    def __init__(self, store: RaftStore) -> None:
+        self._store = store
+        self.folder = store.stages.folder
+
+    async def restore(self, draft: StageDraft) -> int:
+        """Stage the draft and restore it through the log; see `Target`."""
+        stage = random_bytes(STAGE_ID_BYTES)
+        self._store.stages.adopt(draft, stage)
+        return await self._store.log.restore(stage)
+
+    def end(self, reason: str) -> None:
+        """Abort the restore unless it is already in the log."""
+        self._store.log.core.restoration.end(reason)
+
+
+class Membership(Protocol):
+    """The cluster's membership, which must be frozen while a restore replaces the node records."""
+
+    is_frozen: bool
+
+
+class Restorer:
+    """Runs one restore at a time. `active_address` returns the active node's API address, or "" if it is unknown."""
+
+    def __init__(
+        self,
+        store: ClusterStore,
+        target: Target,
+        membership: Membership,
+        seal_facts: SealFacts,
+        active_address: Callable[[], str],
+    ) -> None:
+        self._store = store
+        self._target = target
+        self._membership = membership
+        self._seal_facts = seal_facts
+        self._active_address = active_address
+        self._worker = Worker("restore")
+        self._running: asyncio.Future[None] | None = None
+        self._is_busy = False
+        self._is_stopping = False
+
+    @property
+    def is_busy(self) -> bool:
+        """Return whether a snapshot is being received or restored."""
+        return self._is_busy
+
+    async def restore(self, upload: Upload, *, is_forced: bool) -> None:
+        """Replace the state on all nodes with that of an archive.
+
+        The body is not read unless this node can restore it now. Raises RedirectToActive on a standby, BadRequest if
+        the archive is not a snapshot of this cluster, RequestTooLarge, or Unavailable, whose message states whether
+        nothing changed or the outcome is unknown.
+        """
+        self._require_active()
+        if self._is_busy:
+            raise Unavailable("another snapshot is being restored; nothing was done")
+        self._is_busy = True
+        file = self._target.folder / UPLOAD
+        try:
+            await self._spool_upload(upload, file)
+            # From here on the restore runs to completion, even if the request is cancelled.
+            self._running = asyncio.ensure_future(self._restore(file, is_forced=is_forced))
+            self._running.add_done_callback(self._on_restore_done)
+        except BaseException:
+            await self._worker.run(_remove_file, file)
+            self._is_busy = False
+            raise
+        await asyncio.shield(self._running)
+
+    async def stop(self) -> None:
+        """Abort a restore in progress if that is still possible, and wait for it to finish."""
+        self._is_stopping = True
+        self._target.end("the node stops")
+        if self._running is not None:
+            await asyncio.wait([self._running])
+        self._is_stopping = False
+
+    def close(self) -> None:
+        """Stop the worker thread."""
+        self._worker.close()
+
+    def _require_active(self) -> None:
+        log, own = self._store.log, self._store.settings.node_id
+        if log.is_active:
+            return
+        address = "" if log.leader in {None, own} else self._active_address()
+        if address:
+            raise RedirectToActive(address)
+        raise Unavailable("no node is active that could restore a snapshot; nothing was done")
+
+    def _on_restore_done(self, running: asyncio.Future[None]) -> None:
+        """Mark the task's exception as retrieved: the caller has either received it or been cancelled."""
+        self._running = None
+        if not running.cancelled():
+            running.exception()
+
+    # Receiving
+
+    async def _spool_upload(self, upload: Upload, file: Path) -> None:
+        """Write the body to a file. Raises RequestTooLarge, or the error that interrupted the upload."""
+        _remove_file(file)
+        limit = min(UPLOAD_BYTES_MAX, _get_free_bytes(file.parent) - SPARE_BYTES)
+        if (upload.length or 0) > limit:
+            raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that may be taken here")
+        handle = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+        size = looked = 0
+        try:
+            async for data in upload:
+                self._store.barrier.require_unsealed()
+                size += len(data)
+                if size - looked > _STRIDE_BYTES:
+                    looked = size
+                    limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - SPARE_BYTES)
+                if size > limit:
+                    raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that may be taken")
+                await self._worker.run(_write_all, handle, data)
+        except OSError as error:
+            raise Unavailable(f"the snapshot cannot be stored: {error.strerror}; nothing was done") from error
+        finally:
+            os.close(handle)
+        _log.info("snapshot received", bytes=size)
+
+    # Restoring
+
+    async def _restore(self, file: Path, *, is_forced: bool) -> None:
+        draft: StageDraft | None = None
+        self._membership.is_frozen = True
+        try:
+            draft = await self._worker.run(StageDraft, self._target.folder, BUILT)
+            unpacked = await self._unpack_archive(file, draft, is_forced=is_forced)
+            index = await self._target.restore(draft)
+            _log.warning(
+                "snapshot restored",
+                index=index,
+                snapshot_index=unpacked.contents.index,
+                has_same_keys=unpacked.has_same_keys,
+            )
+        except (ProposalRefused, StageRefused, OSError) as error:
+            _log.warning("snapshot not restored", reason=str(error))
+            raise Unavailable(f"the snapshot was not restored, nothing has changed: {error}") from error
+        except ProposalUnknown as error:
+            _log.error("snapshot perhaps restored", reason=str(error))
+            raise Unavailable(f"it is unknown whether the snapshot was restored: {error}") from error
+        except ForeignKeys as error:
+            raise BadRequest(
+                "the snapshot was made under other unseal keys than today's; with snapshot-force (operator raft"
+                " snapshot restore -force) it is restored anyway, and every node stays sealed until it is opened with"
+                " those keys"
+            ) from error
+        except ArchiveInvalid as error:
+            _log.warning("snapshot refused", reason=str(error))
+            raise BadRequest(str(error)) from error
+        finally:
+            self._membership.is_frozen = False
+            if draft is not None:
+                await self._worker.run(draft.discard)
+            await self._worker.run(_remove_file, file)
+            self._is_busy = False
+
+    async def _unpack_archive(self, file: Path, draft: StageDraft, *, is_forced: bool) -> Unpacked:
+        """Verify and stage the archive. Raises ArchiveInvalid, StageRefused, or BadRequest for a different seal."""
+        found: dict[bytes, bytes | None] = {}
+
+        def judge(get: Get) -> None:
+            found.update((key, get(key)) for key in self._seal_facts.seal_records)
+
+        present = self._collect_preserved_state(await self._reserve_index())
+        unpacked = await self._worker.run(
+            lambda: unpack(file, draft, present, judge, is_forced=is_forced, is_stopping=lambda: self._is_stopping)
+        )
+        await self._seal_facts.require_restorable(found.get)
+        if self._is_stopping:
+            raise StageRefused("the node stops")
+        return unpacked
+
+    async def _reserve_index(self) -> int:
+        """Commit an empty write to get an index that no record has, so that caches detect the replaced records."""
+        try:
+            return await self._store.log.propose(encode_write(()))
+        except ProposalUnknown as error:
+            raise ProposalRefused(str(error)) from error  # the write was empty, so nothing changed
+
+    def _collect_preserved_state(self, index: int) -> Present:
+        """Collect the current state that survives the restore: the node records and the cluster's CAs."""
+        barrier = self._store.barrier
+        view = barrier.view(_VIEW)
+        names = [*_CARRIED, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
+        carried = {_VIEW + name: value for name in names if (value := view.get(name)) is not None}
+        own = ((_VIEW + _NODES).encode(),)
+        return Present(barrier.keys.root_key(), index, own, carried, self._store.log.members.format)
+
+
+def _write_all(handle: int, data: bytes) -> None:
+    view = memoryview(data)
+    while view:
+        view = view[os.write(handle, view) :]
+
+
+def _remove_file(file: Path) -> None:
+    file.unlink(missing_ok=True)
+
+
+def _get_free_bytes(folder: Path) -> int:
+    return shutil.disk_usage(folder).free

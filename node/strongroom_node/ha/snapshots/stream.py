@@ -1,0 +1,155 @@
+"""Streaming snapshots: any node produces one from a point-in-time view of its store while writes continue."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import structlog
+
+from strongroom_cluster.archive.layout import Facts, SumsSeal
+from strongroom_cluster.archive.writer import Archive
+from strongroom_cluster.port import ClusterStore
+from strongroom_cluster.raft.snapshot import Moment
+from strongroom_node.sdk.errors import Unavailable
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_storage.errors import StoreDamaged
+
+_log = structlog.get_logger("core.snapshot")
+
+SAVES_MAX: Final = 2
+"""Limit on concurrent snapshots. Each has its own thread and pins a view of the store, whose pages cannot be reused."""
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """An archive's metadata about its source, except for the time and the key term."""
+
+    product: str
+    cluster_id: str
+    cluster_name: str
+    seal: Mapping[str, Any] = field(default_factory=dict)
+
+
+class Snapshots:
+    """Creates archives of a node's store. `now` returns Unix seconds."""
+
+    def __init__(self, store: ClusterStore, origin: Callable[[], Origin], now: Callable[[], float]) -> None:
+        self._store = store
+        self._origin = origin
+        self._now = now
+        self._executor = ThreadPoolExecutor(SAVES_MAX, thread_name_prefix="snapshot")
+        self._open: set[ArchivePieces] = set()
+
+    def pieces(self) -> "ArchivePieces":
+        """Return an archive that starts when its first chunk is read. Raises Unavailable if too many are running."""
+        self.require_room()
+        return ArchivePieces(self)
+
+    def require_room(self) -> None:
+        """Raise Unavailable if too many snapshots are in progress."""
+        if len(self._open) >= SAVES_MAX:
+            raise Unavailable(f"{SAVES_MAX} snapshots are being saved already; try again later")
+
+    def stop(self) -> None:
+        """Abort the snapshots in progress, because the node is being sealed."""
+        for pieces in list(self._open):
+            pieces.close()
+
+    def close(self) -> None:
+        """Abort all snapshots and stop the threads."""
+        self.stop()
+        self._executor.shutdown(wait=True)
+
+    def begin(self, pieces: "ArchivePieces") -> "Making":
+        """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
+        self.require_room()
+        barrier, origin, now = self._store.barrier, self._origin(), self._now()
+        seal, term = SumsSeal(barrier.keys.root_key()), barrier.keyring.status().term
+        facts = Facts(
+            origin.product,
+            format_micros(micros(int(now))),
+            int(now),
+            origin.cluster_id,
+            origin.cluster_name,
+            origin.seal,
+            term,
+        )
+        moment, index, at = self._store.moment()
+        archive = Archive(moment, (index, at), self._store.log.members, facts, seal)
+        self._open.add(pieces)
+        _log.info("snapshot begun", index=index)
+        return Making(moment, index, archive, archive.pieces(), self._executor)
+
+    def ended(self, pieces: "ArchivePieces") -> None:
+        """Unregister an archive that is complete or aborted."""
+        self._open.discard(pieces)
+
+
+@dataclass(slots=True)
+class Making:
+    """An archive in progress."""
+
+    moment: Moment
+    index: int
+    archive: Archive
+    iterator: Iterator[bytes]
+    executor: ThreadPoolExecutor
+    began: float = field(default_factory=time.monotonic)
+    size: int = 0
+
+
+class ArchivePieces:
+    """The chunks of one archive, produced on demand on a thread."""
+
+    def __init__(self, owner: Snapshots) -> None:
+        self._owner = owner
+        self._making: Making | None = None
+        self._is_over = False
+
+    @property
+    def size(self) -> int:
+        """Return the number of bytes produced so far."""
+        return 0 if self._making is None else self._making.size
+
+    @property
+    def index(self) -> int:
+        """Return the log index of the archive, or 0 before it has started."""
+        return 0 if self._making is None else self._making.index
+
+    def __aiter__(self) -> AsyncIterator[bytes]:
+        """Return the iterator over the chunks."""
+        return self
+
+    async def __anext__(self) -> bytes:
+        """Return the next chunk. Raises Unavailable if the snapshot was aborted."""
+        if self._making is None and not self._is_over:
+            self._making = self._owner.begin(self)
+        making = self._making
+        if making is None or self._is_over:
+            raise Unavailable("the snapshot was broken off")
+        try:
+            piece = await asyncio.get_running_loop().run_in_executor(making.executor, next, making.iterator, None)
+        except StoreDamaged as error:
+            raise Unavailable("the snapshot was broken off: the store it was made of has been replaced") from error
+        if piece is None:
+            seconds = round(time.monotonic() - making.began, 3)
+            _log.info("snapshot made", index=making.index, bytes=making.size, seconds=seconds)
+            self._release_view()
+            raise StopAsyncIteration
+        making.size += len(piece)
+        return piece
+
+    def close(self) -> None:
+        """Release the view of the store, aborting the archive if it is incomplete."""
+        if not self._is_over and self._making is not None:
+            _log.warning("snapshot broken off", index=self._making.index, bytes=self._making.size)
+        self._release_view()
+
+    def _release_view(self) -> None:
+        self._is_over = True
+        if self._making is not None:
+            self._making.moment.close()
+        self._owner.ended(self)

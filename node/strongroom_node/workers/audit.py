@@ -1,0 +1,62 @@
+"""Send a worker's audit records to the core process, which stores them in the node's single spool."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from typing import Final
+
+from msgspec import msgpack
+
+from strongroom_cluster.errors import ClusterError
+from strongroom_node.audit.writer import RecordLost
+from strongroom_storage.write_future import Ticket
+
+MESSAGE_BYTES: Final = 4 << 20
+"""Record bytes per message. A few large batch requests can exceed the size limit of a message, so batches are split."""
+
+Records = Sequence[tuple[str, bytes]]
+
+
+class SentRecords:
+    """A worker's `RecordKeeper`. Records that arrive while a message is in flight are batched into the next one.
+
+    `send` sends a message and returns once it is stored, or raises RecordLost or ClusterError.
+    """
+
+    def __init__(self, send: Callable[[bytes], Awaitable[None]]) -> None:
+        self._send = send
+        self._waiting: list[tuple[str, bytes]] = []
+        self._ticket: Ticket | None = None
+        self._sending: asyncio.Task[None] | None = None
+
+    def record(self, records: Records, *, is_urgent: bool = False) -> Ticket:  # noqa: ARG002  -- never, in a worker
+        """Queue records for the core process; see `RecordKeeper`."""
+        self._waiting.extend(records)
+        if self._ticket is None:
+            self._ticket = Ticket()
+        if self._sending is None:
+            self._sending = asyncio.get_running_loop().create_task(self._run())
+        return self._ticket
+
+    async def _run(self) -> None:
+        while self._ticket is not None:
+            ticket, self._ticket = self._ticket, None
+            records, self._waiting = self._waiting, []
+            try:
+                for part in _parts(records):
+                    await self._send(msgpack.encode(part))
+            except (RecordLost, ClusterError) as error:
+                ticket.fail(RecordLost(str(error)))
+            else:
+                ticket.settle(0)
+        self._sending = None
+
+
+def _parts(records: Records) -> Iterator[Records]:
+    """Split records into messages, in order. A record larger than `MESSAGE_BYTES` gets its own message."""
+    begin = size = 0
+    for at, (_, record) in enumerate(records):
+        if size and size + len(record) > MESSAGE_BYTES:
+            yield records[begin:at]
+            begin, size = at, 0
+        size += len(record)
+    yield records[begin:]

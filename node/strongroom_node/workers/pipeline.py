@@ -1,0 +1,197 @@
+"""A worker's request pipeline. It acts as a standby whose active node is the core process."""
+
+import socket
+from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from msgspec import msgpack
+
+from strongroom_cluster.forwarding.outcome import Answer as Reply
+from strongroom_cluster.forwarding.sender import InsideSender
+from strongroom_cluster.mirror import Mirror
+from strongroom_node.audit.broker import AuditBroker
+from strongroom_node.audit.table import DeviceTable
+from strongroom_node.audit.writer import RecordLost
+from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.dispatcher import Traffic
+from strongroom_node.core.logins import Logins
+from strongroom_node.core.parts import Parts, make_parts
+from strongroom_node.core.pipeline import Pipeline
+from strongroom_node.core.settings import Settings
+from strongroom_node.ha.gateway import Forward, Gateway, Run
+from strongroom_node.ha.index_header import Wanted
+from strongroom_node.ha.log import Log
+from strongroom_node.http.error_response import answer_to
+from strongroom_node.http.errors import WireError
+from strongroom_node.http.responder import Responder
+from strongroom_node.http.server.acceptor import Deal
+from strongroom_node.http.server.connection import Connection
+from strongroom_node.http.server.relay import message_bytes, relay
+from strongroom_node.http.settings import ListenerSettings
+from strongroom_node.http.upload import PATHS as SNAPSHOTS
+from strongroom_node.http.upload import Incoming
+from strongroom_node.http.wire.head import Head
+from strongroom_node.quotas.bucket import Buckets
+from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.errors import RedirectToActive
+from strongroom_node.sdk.path import Where
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.system.paths import system_type
+from strongroom_node.telemetry.metrics import Metrics
+from strongroom_node.workers.audit import SentRecords
+from strongroom_node.workers.channel import pair
+from strongroom_node.workers.messages import LOST, RECORDS, REDIRECT, TELL, Report
+from strongroom_storage.errors import NotActive
+
+PASSED_THROUGH: Final = SNAPSHOTS | {"/v1/sys/monitor", "/v1/sys/watch"}
+"""Paths whose data does not fit in a message, because it is unbounded in size or streamed indefinitely."""
+
+RECORDS_SECONDS_MAX: Final = 30.0
+"""Timeout for the core process to store audit records. A slower disk could not acknowledge writes either."""
+
+
+class InnerGateway(Gateway):
+    """Forwards to the core process. That is the same node, so a client's forwarding restrictions do not apply."""
+
+    def __init__(self, log: Log, run: Run, parts: Parts, forward: Forward) -> None:
+        super().__init__(log, run, parts.router.where, forward, str, parts.settings.cluster_id)
+        self._router = parts.router
+
+    def may_forward(self, request: Request) -> bool:  # noqa: ARG002  -- see above
+        """Return True: forwarding to the core process is always allowed."""
+        return True
+
+    def _wants_active(self, request: Request, wanted: Wanted) -> bool:
+        """Decide as a standby does, but forward at once what cannot complete here, so that it is not counted twice."""
+        route = self._router.find(request.path)
+        if route is not None and (route.type.secrets or route.type.name == "system"):
+            return self._where(request) is not Where.ANY
+        return super()._wants_active(request, wanted)
+
+
+class Tally(Metrics):
+    """Collects a worker's request metrics for the core process, which reports them for the node."""
+
+    def __init__(self) -> None:
+        """Start with no recorded requests."""
+        super().__init__()
+        self._handled: dict[tuple[str, str, bool], list[float]] = {}
+
+    def handled(self, request: Request, response: Response | None, seconds: float) -> None:
+        """Record a request, unless it was forwarded and the core process has already counted it."""
+        if not request.is_forwarded:
+            super().handled(request, response, seconds)
+
+    def request(self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False) -> None:
+        """Record a request's duration for the next report."""
+        self._handled.setdefault((mount_path, operation, is_login), []).append(seconds)
+
+    def report(self, in_flight: dict[str, Any]) -> Report:
+        """Return and reset the metrics collected since the last report."""
+        handled, self._handled = self._handled, {}
+        return Report([(*key, durations) for key, durations in handled.items()], in_flight)
+
+
+class Inner(NamedTuple):
+    """A worker's parts and the other objects that its listeners need. `look` picks up newly applied entries."""
+
+    parts: Parts
+    traffic: Traffic
+    gateway: Gateway
+    look: Callable[[], None]
+
+
+def make_inner(mirror: Mirror, config: CoreConfig, sender: InsideSender, tally: Tally, buckets: Buckets) -> Inner:
+    """Build a worker's pipeline. It reads from `mirror`, and forwards what it cannot handle through `sender`."""
+
+    async def keep(records: bytes) -> None:
+        answer = await sender.forward("", "", RECORDS, records, RECORDS_SECONDS_MAX)
+        if answer.header:
+            raise RecordLost(answer.header.get(LOST, ""))
+
+    async def forward(header: Mapping[str, str], payload: bytes, patience_seconds: float) -> Reply:
+        answer = await sender.forward("", "", header, payload, patience_seconds)
+        if REDIRECT in answer.header:
+            raise RedirectToActive(answer.header[REDIRECT])
+        return answer
+
+    settings = Settings(mirror.barrier)
+    audit = AuditBroker(DeviceTable(mirror.barrier), SentRecords(keep), partial(settings.read, "audited-headers"))
+    parts = make_parts(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active)
+    parts.plugins.provide(_route_to_core(system_type(parts, None)))
+    pipeline = Pipeline(parts, Logins(parts), _raise_not_active)
+    gateway = InnerGateway(mirror.log, pipeline.handle, parts, forward)
+    mirror.log.on_replaced.append(parts.router.forget)
+    return Inner(parts, Traffic(parts, mirror.log, pipeline.handle, gateway), gateway, mirror.log.look)
+
+
+async def _raise_not_active() -> None:
+    raise NotActive("the core process answers this path")
+
+
+def _route_to_core(kind: EngineType) -> EngineType:
+    """Adapt `sys/` to a worker: paths that need the node's status or in-memory state go to the core process."""
+    paths = (path if path.where is Where.ANY else replace(path, where=Where.ACTIVE) for path in kind.paths)
+    return replace(kind, paths=tuple(paths))
+
+
+class InnerResponder(Responder):
+    """A worker's responder. The core process handles requests for the node's own status."""
+
+    def __init__(self, inner: Inner, settings: ListenerSettings, number: int, give_back: Deal) -> None:
+        """Initialize the responder for the node's listener with index `number`.
+
+        `give_back` hands a connection to the core process.
+        """
+        super().__init__(inner.traffic.handle, inner.parts, settings)
+        self._gateway = inner.gateway
+        self._look = inner.look
+        self._number = number
+        self._give_back = give_back
+
+    def begin(
+        self, head: Head, body: bytes, connection: Connection, upload: Incoming | None = None
+    ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
+        """Start handling a request. Relay the connection to the core process for a path in `PASSED_THROUGH`."""
+        if head.target.partition("?")[0] in PASSED_THROUGH:
+            if not head.knows_chunks:  # without chunking, a truncated response would look complete
+                raise WireError(505, "this path takes HTTP/1.1")
+            start = message_bytes(head, body if upload is None else None)
+            return self._pass_through(connection, start + connection.release())
+        if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
+            self._look()
+        return super().begin(head, body, connection, upload)
+
+    async def _pass_through(self, connection: Connection, arrived: bytes) -> EncodedResponse:
+        ours, theirs = pair(socket.SOCK_STREAM)
+        with theirs:
+            is_taken = self._give_back(theirs, connection.peer)
+        if is_taken:
+            await relay(connection, arrived, ours)
+        else:
+            ours.close()
+            connection.transport.abort()
+        return EncodedResponse(200)  # never sent: the connection was handed over
+
+    def describe(
+        self,
+        head: Head,
+        body: bytes,
+        path: str,
+        query: str,
+        remote: tuple[str, int] = ("", 0),  # noqa: ARG002  -- relevant only while the node is sealed
+        *,
+        is_here: bool = True,  # noqa: ARG002  -- as above
+    ) -> Coroutine[Any, Any, EncodedResponse]:
+        """Forward a request for a node-local endpoint to the core process."""
+        headers = {name: head.headers[name] for name in ("Accept", "Content-Type") if name in head.headers}
+        return self._forward_local_request(msgpack.encode((self._number, head.method, headers, path, query, body)))
+
+    async def _forward_local_request(self, asked: bytes) -> EncodedResponse:
+        try:
+            return await self._gateway.send(TELL, asked)
+        except Exception as error:  # noqa: BLE001 -- the HTTP edge: every error becomes a response
+            return answer_to(error)

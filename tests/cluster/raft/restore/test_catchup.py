@@ -1,0 +1,269 @@
+"""Receiving a snapshot: when it is installed, what is asked for meanwhile, and what is said of it."""
+
+from collections.abc import Callable, Iterator
+
+import pytest
+from structlog.testing import capture_logs
+
+from strongroom_cluster.errors import JournalFull
+from strongroom_cluster.raft import messages as wire
+from strongroom_cluster.raft.clock import now, use_clock
+from strongroom_cluster.raft.disk.space import Room, Space
+from strongroom_cluster.raft.events import RaftEvents
+from strongroom_cluster.raft.replication.progress import SNAPSHOT_PART_BYTES, Progress
+from strongroom_cluster.raft.restore.catchup import FULL_PAUSE_SECONDS, PROGRESS_SECONDS, Catchup
+from strongroom_cluster.raft.stats import Stats
+from strongroom_storage.errors import StoreFull
+
+PART = b"x" * 100
+
+
+class Writer:
+    def __init__(self, index: int) -> None:
+        self.index, self.offset, self.stored = index, 0, 0
+        self.failure: BaseException | None = None
+        self.events: list[str] = []
+        self.waiting: list[Callable[[], None]] = []
+        self.done: Callable[[BaseException | None], None] | None = None
+        self.cannot: BaseException | None = None
+
+    def write(self, data: bytes, stored: Callable[[], None]) -> None:
+        self.offset += len(data)
+
+        def store() -> None:
+            self.stored += len(data)
+            stored()
+
+        self.waiting.append(store)
+
+    def store_one(self) -> None:
+        self.waiting.pop(0)()
+
+    def finish(self, done: Callable[[BaseException | None], None]) -> None:
+        self.done = done
+
+    def install(self) -> None:
+        if self.cannot is not None:
+            raise self.cannot
+        self.events.append("install")
+
+    def clear(self) -> None:
+        self.events.append("clear")
+
+    def close(self) -> None:
+        self.events.append("close")
+
+
+class Reader:
+    index, term = 50, 2
+
+    def read(self, offset: int, size: int) -> tuple[bytes, bool]:
+        return bytes(size), offset >= 20 * SNAPSHOT_PART_BYTES
+
+    def close(self) -> None:
+        pass
+
+
+class Machine:
+    applied_index = 50
+
+    def __init__(self) -> None:
+        self.writers: list[Writer] = []
+
+    def members(self) -> bytes | None:
+        return None
+
+    def open_snapshot(self) -> Reader:
+        return Reader()
+
+    def begin_snapshot(self, index: int, term: int) -> Writer:
+        self.writers.append(Writer(index))
+        return self.writers[-1]
+
+
+class Node:
+    """A node, its journal, its network and its configuration in one."""
+
+    term = 3
+    commit_index = durable_index = 10
+    is_writing = False
+
+    def __init__(self, machine: Machine) -> None:
+        self.machine = machine
+        self.space = Space()
+        self.events = RaftEvents("n1", now)
+        self.stats = Stats()
+        self.sent: list[wire.Message] = []
+        self.progress: dict[str, Progress] = {"n2": Progress(1)}
+        self.installed_at: list[int] = []
+        self.failure: BaseException | None = None
+        self.journal = self.network = self.configuration = self
+        self.wake = bool
+
+    def term_at(self, index: int) -> int | None:
+        return 2 if index == 50 and self.commit_index == 50 else None
+
+    def send(self, _peer: str, message: wire.Message) -> None:
+        self.sent.append(message)
+
+    def take_entries(self, _leader: str, _term: int) -> None:
+        pass
+
+    def learn_commit(self, index: int) -> None:
+        self.commit_index = index
+
+    def installed(self, index: int, _term: int) -> None:
+        self.installed_at.append(index)
+        self.commit_index = self.durable_index = index
+
+    def fail(self, error: BaseException) -> None:
+        self.failure = error
+
+
+@pytest.fixture
+def clock() -> Iterator[list[float]]:
+    import time
+
+    seconds = [100.0]
+    use_clock(lambda: seconds[0])
+    yield seconds
+    use_clock(time.monotonic)
+
+
+@pytest.fixture
+def parts(clock) -> tuple[Node, Machine, Catchup]:
+    machine = Machine()
+    node = Node(machine)
+    return node, machine, Catchup(node, node, node, node)
+
+
+def part(
+    offset: int, data: bytes = PART, *, is_last: bool = False, index: int = 50, term: int = 3
+) -> wire.SnapshotPart:
+    return wire.SnapshotPart(term, index, 2, offset, data, is_last, 7)
+
+
+def test_it_asks_on_from_what_is_written(parts) -> None:
+    """A slow disk slows the leader; what it has not written would pile up in memory."""
+    node, machine, catchup = parts
+    catchup.on_part("n2", part(0))
+    catchup.on_part("n2", part(100))
+    assert not node.sent
+    machine.writers[0].store_one()
+    assert node.sent == [wire.SnapshotAck(3, 50, 100, 7)]
+    catchup.on_part("n2", part(300))  # one was lost
+    assert node.sent[1:] == [wire.SnapshotAck(3, 50, 100, 7)]
+    machine.writers[0].store_one()
+    assert node.sent[-1] == wire.SnapshotAck(3, 50, 200, 7)
+
+
+def test_an_installation_waits_for_the_journal(parts) -> None:
+    node, machine, catchup = parts
+    catchup.on_part("n2", part(0, is_last=True))
+    writer = machine.writers[0]
+    writer.store_one()
+    node.is_writing = True
+    writer.done(None)
+    assert writer.events == []
+    catchup.on_part("n2", part(0, b""))
+    catchup.on_part("n2", part(0, index=60))  # the leader has begun anew; this one is not thrown away for that
+    assert [type(message) for message in node.sent] == [wire.SnapshotAck] * 3
+    assert len(machine.writers) == 1
+    catchup.resume()
+    assert writer.events == []
+    node.is_writing = False
+    node.term = 4  # a snapshot is of what is committed, whoever leads
+    catchup.resume()
+    catchup.resume()
+    assert writer.events == ["install", "clear"]
+    assert node.installed_at == [50]
+    assert node.failure is None
+
+
+def test_what_is_known_meanwhile_is_not_installed(parts) -> None:
+    node, machine, catchup = parts
+    catchup.on_part("n2", part(0, is_last=True))
+    node.commit_index = node.durable_index = 50
+    machine.writers[0].done(None)
+    assert machine.writers[0].events == ["close"]
+    assert node.sent[-1] == wire.Ack(3, 51, True, 7)
+
+
+def test_a_node_that_stops_taking_part_installs_nothing(parts) -> None:
+    node, machine, catchup = parts
+    catchup.on_part("n2", part(0, is_last=True))
+    writer = machine.writers[0]
+    catchup.end()
+    catchup.end()
+    writer.store_one()
+    writer.done(None)
+    assert writer.events == ["close"]
+    assert not node.sent
+    catchup.on_part("n2", part(0, is_last=True))
+    node.is_writing = True
+    machine.writers[1].done(None)
+    catchup.end()
+    node.is_writing = False
+    catchup.resume()
+    assert machine.writers[1].events == ["close"]
+
+
+def test_half_an_installation_stops_the_node(parts) -> None:
+    node, machine, catchup = parts
+    catchup.on_part("n2", part(0, is_last=True))
+    machine.writers[0].cannot = PermissionError()
+    machine.writers[0].done(None)
+    assert isinstance(node.failure, PermissionError)
+
+
+@pytest.mark.parametrize("when", ["written", "checked", "prepared", "installed"])
+def test_want_of_space_is_said_and_waited_for(parts, clock, when: str) -> None:
+    node, machine, catchup = parts
+    catchup.on_part("n2", part(0, is_last=when != "written"))
+    writer = machine.writers[0]
+    writer.store_one()
+    if when == "written":
+        writer.failure = StoreFull()
+        catchup.on_part("n2", part(100))
+    elif when == "checked":
+        writer.done(StoreFull())
+    elif when == "prepared":
+        writer.done(JournalFull())  # for the journal that begins behind it
+    else:
+        writer.cannot = StoreFull()
+        writer.done(None)
+    assert writer.events[-1] == "close"
+    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, Room.NONE)
+    catchup.on_part("n2", part(0))
+    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, Room.NONE)
+    assert len(machine.writers) == 1
+    clock[0] += FULL_PAUSE_SECONDS
+    catchup.on_part("n2", part(0, b""))  # the leader only asks
+    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7)
+    assert len(machine.writers) == 1
+    catchup.on_part("n2", part(0))
+    assert len(machine.writers) == 2
+    assert node.failure is None
+
+
+def test_a_long_transfer_says_how_far_it_is(parts, clock) -> None:
+    node, machine, catchup = parts
+    with capture_logs() as logs:
+        for number in range(8):
+            catchup.on_part("n2", part(100 * number))
+            machine.writers[0].store_one()
+            clock[0] += PROGRESS_SECONDS / 2
+    told = [(entry["event"], entry["bytes"], entry["seconds"]) for entry in logs]
+    assert told == [
+        ("snapshot being received", size, seconds) for size, seconds in ((300, 5.0), (500, 10.0), (700, 15.0))
+    ]
+    progress = node.configuration.progress["n2"]
+    with capture_logs() as logs:
+        catchup.send("n2", progress, 1)
+        for number in range(1, 22):
+            clock[0] += PROGRESS_SECONDS / 4
+            catchup.on_ack("n2", wire.SnapshotAck(3, 50, number * SNAPSHOT_PART_BYTES, 1))
+        catchup.caught_up("n2", progress)
+    events = [entry["event"] for entry in logs]
+    assert events == ["snapshot begun", *["snapshot being sent"] * 5, "snapshot sent"]
+    assert logs[-1]["bytes"] == 21 * SNAPSHOT_PART_BYTES

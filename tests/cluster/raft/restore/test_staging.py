@@ -1,0 +1,313 @@
+"""Staged states on disk: whole or not there, and in place of the store at one step."""
+
+import asyncio
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+from support.tiny_disk import tiny_disks
+
+from strongroom_cluster.checkpoint import checkpoints, make_checkpoint
+from strongroom_cluster.errors import JournalDamaged
+from strongroom_cluster.fsm import GENERATION_CLASSES, StateMachine
+from strongroom_cluster.raft.membership import MEMBERS_KEY
+from strongroom_cluster.raft.restore import intent, staging
+from strongroom_cluster.raft.restore.staging import FileStages, StageDraft, StageRefused, finish_restoration
+from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, stream
+from strongroom_cluster.recovery import Folder
+from strongroom_storage.backends.lmdb import LMDBBackend
+from strongroom_storage.errors import StoreDamaged
+
+STAGE, OTHER = bytes(range(16)), bytes(range(16, 32))
+RECORDS = [(b"key%05d" % number, b"archive %d" % number * 20) for number in range(3000)]
+POLICY, IDENTITY = b"\x00generation/policy", b"\x00generation/identity"
+
+
+class Node:
+    """A store with ten entries applied, and its stages."""
+
+    def __init__(self, path: Path) -> None:
+        self.folder = Folder(path)
+        finish_restoration(self.folder)
+        self.source, _ = self.folder.prepare()
+        self.backend = LMDBBackend(self.folder.live)
+        self.machine = StateMachine(self.backend)
+        if not self.machine.applied_index:
+            for index in range(1, 11):
+                changes = [(b"old%d" % index, b"x"), (MEMBERS_KEY, b"members"), (POLICY, index.to_bytes(8, "big"))]
+                self.machine.advance(index, 1, changes)
+            self.folder.mark(is_clean=False)
+        self.stages = FileStages(self.folder, self.backend)
+
+    def install(self) -> None:
+        self.stages.install(STAGE, 11, 3)
+        self.machine.reload()
+
+    def close(self) -> None:
+        self.stages.close()
+        self.backend.close()
+        self.folder.unlock()
+
+
+def stage(node: Node, records=RECORDS, name: bytes = STAGE) -> None:
+    draft = StageDraft(node.stages.folder, staging.BUILT)
+    draft.put([*records, (POLICY, (7).to_bytes(8, "big")), (IDENTITY, (40).to_bytes(8, "big"))])
+    draft.finish()
+    node.stages.adopt(draft, name)
+
+
+def content(backend: LMDBBackend) -> dict[bytes, bytes]:
+    moment = backend.moment()
+    found = dict(moment.items())
+    moment.close()
+    return found
+
+
+def counter(found: dict[bytes, bytes], key: bytes) -> int:
+    return int.from_bytes(found[key], "big")
+
+
+def require_restored(node: Node) -> None:
+    found = content(node.backend)
+    assert {key: record for key, record in found.items() if key[0]} == dict(RECORDS)
+    assert (node.machine.applied_index, node.machine.applied_term) == (11, 3)
+    assert found[MEMBERS_KEY] == b"members"
+    assert counter(found, POLICY) == 11  # higher than both 10 here and 7 there
+    assert counter(found, IDENTITY) == 41
+    for name in GENERATION_CLASSES.values():
+        assert counter(found, b"\x00generation/" + name) >= 1
+
+
+def test_an_installed_state_is_all_there_is(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    stage(node)
+    epoch = node.backend.epoch
+    node.install()
+    require_restored(node)
+    assert node.backend.epoch > epoch
+    node.machine.advance(12, 3, [(b"later", b"x")])
+    node.close()
+    assert list(checkpoints(tmp_path)) == [11]
+    assert not (tmp_path / "staged" / STAGE.hex()).exists()
+    again = Node(tmp_path)
+    assert again.backend.get(b"later") == b"x"
+    again.close()
+
+
+def test_two_nodes_install_the_same(tmp_path: Path) -> None:
+    found = []
+    for name in ("a", "b"):
+        node = Node(tmp_path / name)
+        stage(node)
+        node.install()
+        found.append(content(node.backend))
+        node.close()
+    assert found[0] == found[1]
+
+
+class Crash(BaseException):
+    pass
+
+
+STEPS = ["first copy", "second copy", "intent", "rename", "adopt", "unlink", "never"]
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("is_power_cut", [False, True])
+def test_a_crash_at_any_step_leaves_one_store_or_the_other(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str, is_power_cut: bool
+) -> None:
+    node = Node(tmp_path)
+    snapshot = node.backend.snapshot()
+    make_checkpoint(tmp_path, snapshot, 10, lambda: False)  # what a power cut leaves, beside the journal
+    snapshot.release()
+    stage(node)
+
+    def crash(*_arguments: object, **_keywords: object) -> None:
+        raise Crash
+
+    complete, calls = staging.complete, []
+
+    def second(*arguments) -> None:
+        calls.append(1)
+        if len(calls) == 2:
+            raise Crash
+        complete(*arguments)
+
+    with monkeypatch.context() as patch:
+        if step == "first copy":
+            patch.setattr(staging, "complete", crash)
+        elif step == "second copy":
+            patch.setattr(staging, "complete", second)
+        elif step == "intent":
+            patch.setattr(intent, "replace_file", crash)
+        elif step == "rename":
+            patch.setattr(Path, "rename", crash)
+        elif step == "adopt":
+            patch.setattr(LMDBBackend, "adopt", crash)
+        elif step == "unlink":
+            patch.setattr(Path, "unlink", lambda path, **more: crash() if path.name == "restoring" else None)
+        try:
+            node.install()
+        except Crash:
+            assert step != "never"
+    node.close()
+    if is_power_cut:
+        shutil.rmtree(tmp_path / "store")
+        (tmp_path / "store").mkdir()
+    again = Node(tmp_path)
+    assert not (tmp_path / "restoring").exists()
+    if step in {"adopt", "unlink", "never"}:
+        require_restored(again)
+    else:
+        # The entry will be applied again, with the same effect.
+        assert again.machine.applied_index == 10
+        assert again.stages.has(STAGE)
+        again.install()
+        require_restored(again)
+    again.close()
+
+
+def test_a_damaged_intent_refuses_to_start(tmp_path: Path) -> None:
+    folder = Folder(tmp_path)
+    for text in (b"x", b"[]", b"{}"):
+        (tmp_path / "restoring").write_bytes(text)
+        with pytest.raises(JournalDamaged):
+            finish_restoration(folder)
+    (tmp_path / "restoring").write_bytes(b'{"index": 5}')  # nothing had happened yet
+    finish_restoration(folder)
+    assert not (tmp_path / "restoring").exists()
+    folder.unlock()
+
+
+def test_what_was_not_finished_is_gone_after_a_restart(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    stage(node)
+    StageDraft(node.stages.folder, staging.BUILT).store.close()
+    StageDraft(node.stages.folder, "received").store.close()
+    (node.stages.folder / "upload").write_bytes(b"x")
+    node.close()
+    again = Node(tmp_path)
+    assert [path.name for path in again.stages.folder.iterdir()] == [STAGE.hex()]
+    assert again.stages.has(STAGE)
+    assert not again.stages.has(OTHER)
+    again.close()
+
+
+def test_only_what_is_wanted_is_kept(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    stage(node)
+    stage(node, name=OTHER)
+    reader = node.stages.open(OTHER)
+    node.stages.keep({STAGE})
+    assert (node.stages.has(STAGE), node.stages.has(OTHER)) == (True, False)
+    with pytest.raises(StoreDamaged):
+        reader.read(0, 100)
+    reader.close()
+    node.close()
+    assert [path.name for path in node.stages.folder.iterdir()] == [STAGE.hex()]
+
+
+def test_several_readers_share_a_stage(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    stage(node)
+    first, second = node.stages.open(STAGE), node.stages.open(STAGE)
+    whole, is_last = first.read(0, 1 << 30)
+    assert is_last
+    first.close()
+    first.close()
+    assert second.read(0, 1 << 30) == (whole, True)
+    parser = Parser()
+    assert len(parser.take(whole)) == len(RECORDS) + 2
+    second.close()
+    assert node.stages.open(STAGE).read(0, 10)[0] == whole[:10]
+    node.install()
+    require_restored(node)
+    node.close()
+
+
+async def receive(node: Node, data: bytes, step: int = 10_000) -> BaseException | None:
+    receiver = node.stages.receive(STAGE)
+    loop = asyncio.get_running_loop()
+    for at in range(0, len(data), step):
+        stored = loop.create_future()
+        receiver.write(data[at : at + step], stored.set_result)
+        if (error := await stored) is not None:
+            receiver.close()
+            return error
+    finished = loop.create_future()
+    receiver.finish(finished.set_result)
+    error = await finished
+    if error is not None:
+        receiver.close()
+    return error
+
+
+async def test_a_state_is_received(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    assert await receive(node, b"".join(stream(iter(RECORDS), 0, 0))) is None
+    assert node.stages.has(STAGE)
+    node.install()
+    assert node.backend.get(b"key00007") == dict(RECORDS)[b"key00007"]
+    node.close()
+
+
+async def test_a_damaged_or_short_state_is_not_kept(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    whole = b"".join(stream(iter(RECORDS), 0, 0))
+    for data in (whole[:-1], whole[:5000], whole[:5000] + b"x" + whole[5001:], b"x" * 100):
+        assert isinstance(await receive(node, data), SnapshotInvalid)
+    node.close()
+    assert not any(node.stages.folder.iterdir())
+
+
+async def test_a_state_that_does_not_fit_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = Node(tmp_path)
+    monkeypatch.setattr(staging, "SPARE_BYTES", 1 << 60)
+    error = await receive(node, b"".join(stream(iter(RECORDS), 0, 0)))
+    assert isinstance(error, StageRefused)
+    assert "must stay free" in str(error)
+    node.close()
+    assert not any(node.stages.folder.iterdir())
+
+
+async def test_a_receiver_that_is_closed_early_keeps_nothing(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    receiver = node.stages.receive(STAGE)
+    told = []
+    receiver.write(b"".join(stream(iter(RECORDS), 0, 0)), told.append)
+    receiver.finish(told.append)
+    receiver.close()
+    while len(told) < 2:
+        await asyncio.sleep(0.001)
+    assert not node.stages.has(STAGE)
+    node.close()
+    assert not any(node.stages.folder.iterdir())
+
+
+def test_a_checkpoint_that_is_late_deletes_no_newer_one(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    snapshot = node.backend.snapshot()
+    (tmp_path / "checkpoint-00000000000000000011").mkdir()
+    shutil.copy(tmp_path / "store" / "data.mdb", tmp_path / "checkpoint-00000000000000000011")
+    assert make_checkpoint(tmp_path, snapshot, 10, lambda: False)
+    snapshot.release()
+    assert sorted(checkpoints(tmp_path)) == [10, 11]
+    node.close()
+
+
+def test_a_draft_that_no_quota_allows_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """What is free does not tell."""
+    monkeypatch.setattr(staging, "SPARE_BYTES", 0)
+    draft = StageDraft(tmp_path, staging.BUILT)
+    with tiny_disks(tmp_path / "tiny", mebibytes=3) as (disk,):
+        disk.fill(1 << 20)
+        draft.store.close()
+        draft.store = LMDBBackend(disk.folder)
+        records = [(b"%03d" % number, os.urandom(9000)) for number in range(200)]
+        with pytest.raises(StageRefused, match="no space"):
+            draft.append(records)
+        with pytest.raises(StageRefused, match="no space"):
+            draft.put(records)
+        draft.discard()

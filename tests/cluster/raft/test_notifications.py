@@ -1,0 +1,49 @@
+"""Whoever waits for a change of the log is woken once it is there, and not later than it said."""
+
+import asyncio
+
+from strongroom_cluster.port import Leadership
+from strongroom_cluster.raft.notifications import Watchers
+
+
+def test_a_failed_node_stays_failed_and_each_state_is_reported_once() -> None:
+    watchers, seen = Watchers(), []
+    watchers.on_state.append(seen.append)
+    for state in (Leadership.STANDBY, Leadership.ACTIVE, Leadership.ACTIVE, Leadership.FAILED, Leadership.STANDBY):
+        watchers.change(state)
+    assert seen == [Leadership.ACTIVE, Leadership.FAILED]
+
+
+def test_only_another_leader_is_reported_as_one() -> None:
+    watchers, leaders = Watchers(), []
+    watchers.on_leader.append(leaders.append)
+    watchers.note_leader("n1")
+    watchers.change(Leadership.ACTIVE)
+    watchers.note_leader("n1")
+    watchers.note_leader(None)
+    assert leaders == ["n1", None]
+
+
+async def test_who_waits_is_woken_by_what_it_waits_for() -> None:
+    watchers = Watchers()
+    change = asyncio.ensure_future(watchers.next_change(60))
+    applied = asyncio.ensure_future(watchers.next_applied(5, 60))
+    await asyncio.sleep(0)
+    watchers.note_applied(4, print)
+    watchers.note_leader("n1")
+    await change
+    assert not applied.done()
+    watchers.note_applied(5, print)
+    await applied
+    await watchers.next_applied(9, 0)  # it waits no longer than it says
+    await watchers.next_change(0)
+    watchers.note_applied(9, print)
+
+
+def test_an_error_in_the_housekeeping_fails_the_node() -> None:
+    watchers, failures = Watchers(), []
+    watchers.on_applied.append(lambda index: 1 // (index - 7))
+    watchers.note_applied(6, failures.append)
+    watchers.note_applied(7, failures.append)
+    watchers.note_applied(7, failures.append)
+    assert [type(failure) for failure in failures] == [ZeroDivisionError]

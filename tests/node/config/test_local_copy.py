@@ -1,0 +1,55 @@
+"""The default folder of `storage "postgresql"`."""
+
+import os
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from strongroom_cluster.recovery import Folder
+from strongroom_node.config import local_copy
+from strongroom_node.config.listener import ListenerConfig
+from strongroom_node.config.local_copy import claim_folder, with_copy_folder
+from strongroom_node.config.schema import ServerConfig
+from strongroom_node.config.storage import StorageConfig
+
+
+@pytest.fixture(autouse=True)
+def _own_directories(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr(local_copy, "_CONTAINER_FOLDER", tmp_path / "absent")
+
+
+def configure(port=8200, url="postgres://u:pw@db/vault", **settings):
+    storage = StorageConfig("postgresql", {"connection_url": url, **settings})
+    return ServerConfig(storage=storage, listeners=(ListenerConfig(address=f"127.0.0.1:{port}"),))
+
+
+def choose(config, **environ):
+    return Path(with_copy_folder(config, environ).storage.path)
+
+
+def test_the_default_depends_on_database_and_listener_but_not_on_the_password(tmp_path):
+    configs = [configure(), configure(8300), configure(url="postgres://u:pw@db/other"), configure(table="other")]
+    assert len({choose(config) for config in configs}) == len(configs)
+    assert choose(configure()).parent == tmp_path
+    assert choose(configure(url="postgres://u:rotated@db/vault")) == choose(configure())
+
+
+def test_a_path_or_a_state_directory_wins():
+    assert choose(configure(), STATE_DIRECTORY="/var/lib/a:/var/lib/b") == Path("/var/lib/a")
+    assert choose(configure(path="/data"), STATE_DIRECTORY="/var/lib/a") == Path("/data")
+
+
+def test_the_folder_of_an_earlier_release_stays_with_one_node(tmp_path):
+    legacy = tmp_path / f"strongroom-{os.getuid()}"
+    first, second = configure(), configure(8300)
+    running = Folder(legacy / "postgresql")
+    assert choose(second) != legacy
+    running.unlock()
+    assert choose(first) == legacy
+    claim_folder(legacy, first)
+    assert choose(second) != legacy
+    running = Folder(legacy / "postgresql")
+    assert choose(first) == legacy, "a reload finds the same folder"
+    running.unlock()

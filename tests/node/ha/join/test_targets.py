@@ -1,0 +1,75 @@
+"""Whom a new node asks, and what is refused before it asks anybody."""
+
+import datetime as dt
+
+import pytest
+import trustme
+
+from strongroom_node.ha.join.targets import JoinTarget, parse_discovery
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.crypto.secret import SecretBytes
+
+
+@pytest.mark.parametrize(
+    "address",
+    ["http://a:8200", "https://a", "https://10.0.0.1:1", "https://[::1]:8200", "http://a:8200/"],
+)
+def test_urls(address) -> None:
+    assert JoinTarget(address).checked().api_address == address
+
+
+@pytest.mark.parametrize(
+    "address",
+    ["", "a:8200", "ftp://a", "http://", "http://a:99999", "http://a:0", "http://a\n:1", "file:///etc", "http://[::1"],
+)
+def test_what_is_no_url(address) -> None:
+    with pytest.raises(BadRequest):
+        JoinTarget(address).checked()
+
+
+def test_discovery() -> None:
+    assert parse_discovery("provider=dns name=vault.example") == ("vault.example", 0)
+    assert parse_discovery(" name=v  provider=dns port=99") == ("v", 99)
+    for text in (
+        "",
+        "provider=aws tag_key=x",
+        "provider=dns",
+        "provider=dns name=a port=x",
+        "provider=dns name=a port=99999",
+        "provider=dns name=a port=00000099999",
+        "provider=dns name=a other=1",
+        "provider=dns name=",
+    ):
+        with pytest.raises(BadRequest):
+            parse_discovery(text)
+    with pytest.raises(BadRequest, match="scheme"):
+        JoinTarget(discovery="provider=dns name=a", scheme="ftp").checked()
+
+
+async def test_addresses_of_a_name() -> None:
+    target = JoinTarget(discovery="provider=dns name=localhost", scheme="http", port=8205).checked()
+    assert "http://127.0.0.1:8205" in await target.addresses()
+    assert await JoinTarget(discovery="provider=dns name=127.0.0.1 port=7").addresses() == ["https://127.0.0.1:7"]
+    assert await JoinTarget("http://a:1").addresses() == ["http://a:1"]
+    with pytest.raises(OSError):
+        await JoinTarget(discovery="provider=dns name=no-such-host.invalid").addresses()
+
+
+def test_certificates() -> None:
+    authority = trustme.CA()
+    issued = authority.issue_cert("client.example", not_after=dt.datetime.now(dt.UTC) + dt.timedelta(days=1))
+    key = SecretBytes(issued.private_key_pem.bytes())
+    chain = b"".join(blob.bytes() for blob in issued.cert_chain_pems).decode()
+    target = JoinTarget(
+        "https://a", ca_certificate=authority.cert_pem.bytes().decode(), client_certificate=chain, client_key=key
+    ).checked()
+    assert target.context().cert_store_stats()["x509_ca"] == 1
+    assert "PRIVATE" not in repr(target)
+    for broken in (
+        JoinTarget("https://a", ca_certificate="nonsense"),
+        JoinTarget("https://a", client_certificate=chain),
+        JoinTarget("https://a", client_key=key),
+        JoinTarget("https://a", client_certificate=chain, client_key=SecretBytes(b"nonsense")),
+    ):
+        with pytest.raises(BadRequest):
+            broken.checked()

@@ -1,0 +1,143 @@
+"""Duties begin and end with leadership, whatever fails between."""
+
+import asyncio
+
+import pytest
+from structlog.testing import capture_logs
+
+from strongroom_cluster.port import Leadership
+from strongroom_node.ha import active_duties as module
+from strongroom_node.ha.active_duties import Activity
+from strongroom_storage.errors import BarrierSealed, NotActive
+
+
+class Log:
+    def __init__(self, state: Leadership) -> None:
+        self.state = state
+        self.listeners = []
+
+    def watch(self, listener) -> None:
+        self.listeners.append(listener)
+        listener(self.state)
+
+    def become(self, state: Leadership) -> None:
+        self.state = state
+        for listener in self.listeners:
+            listener(state)
+
+
+class House:
+    def __init__(self, state: Leadership = Leadership.STANDBY) -> None:
+        self.log = Log(state)
+        self.events = []
+        self.failures = []
+        self.gate = asyncio.Event()
+        self.gate.set()
+        self.activity = Activity(self.log, self._begin, self._end)
+
+    async def _begin(self) -> None:
+        self.events.append("begin")
+        await self.gate.wait()
+        if self.failures:
+            raise self.failures.pop(0)
+
+    async def _end(self) -> None:
+        self.events.append("end")
+
+    async def until(self, *events: str) -> None:
+        async with asyncio.timeout(60):
+            while self.events != list(events):
+                await asyncio.sleep(0.001)
+
+
+async def test_duties_have_begun_when_an_active_node_was_started() -> None:
+    house = House(Leadership.ACTIVE)
+    await house.activity.start()
+    assert house.events == ["begin"]
+    assert house.activity.is_on_duty
+    await house.activity.stop()
+    assert house.events == ["begin", "end"]
+    await house.activity.stop()
+
+
+async def test_a_start_tells_what_failed() -> None:
+    house = House(Leadership.ACTIVE)
+    house.failures = [ValueError("broken")]
+    with pytest.raises(ValueError, match="broken"):
+        await house.activity.start()
+    await house.activity.stop()
+    assert not house.activity.is_on_duty
+
+
+async def test_duties_follow_leadership() -> None:
+    house = House()
+    await house.activity.start()
+    assert not house.events
+    house.log.become(Leadership.ACTIVE)
+    await house.until("begin")
+    house.log.become(Leadership.STANDBY)
+    await house.until("begin", "end")
+    house.log.become(Leadership.ACTIVE)
+    await house.until("begin", "end", "begin")
+    house.log.become(Leadership.FAILED)
+    await house.until("begin", "end", "begin", "end")
+    await house.activity.stop()
+    house.log.become(Leadership.ACTIVE)
+    await asyncio.sleep(0)
+    assert house.events[-1] == "end"
+
+
+async def test_a_lost_leader_waits_for_what_the_log_says(monkeypatch) -> None:
+    monkeypatch.setattr(module, "RETRY_SECONDS", 0.01)
+    house = House()
+    house.failures = [NotActive("lost")]
+    await house.activity.start()
+    house.log.become(Leadership.ACTIVE)
+    await house.until("begin", "end", "begin")  # still said to be active: tried again
+    assert house.activity.is_on_duty
+    await house.activity.stop()
+
+
+async def test_a_node_that_is_being_sealed_logs_no_error(monkeypatch) -> None:
+    """As after a restored snapshot with other keys: nobody has to do anything about it."""
+    monkeypatch.setattr(module, "RETRY_SECONDS", 0.01)
+    house = House()
+    house.failures = [BarrierSealed("the barrier is sealed")]
+    with capture_logs() as logs:
+        await house.activity.start()
+        house.log.become(Leadership.ACTIVE)
+        await house.until("begin", "end", "begin")
+        await house.activity.stop()
+    assert "error" not in {each["log_level"] for each in logs}
+
+
+async def test_stopping_in_the_middle_ends_what_was_begun() -> None:
+    house = House()
+    house.gate.clear()
+    await house.activity.start()
+    house.log.become(Leadership.ACTIVE)
+    await house.until("begin")
+    await house.activity.stop()
+    assert house.events == ["begin", "end"]
+
+
+async def test_it_can_be_started_again() -> None:
+    house = House(Leadership.ACTIVE)
+    for _ in range(3):
+        await house.activity.start()
+        await house.activity.stop()
+    assert house.events == ["begin", "end"] * 3
+
+
+@pytest.mark.parametrize("turns", range(6))
+async def test_it_ends_even_if_something_changes_at_that_very_moment(turns: int) -> None:
+    house = House()
+    await house.activity.start()
+    house.failures = [NotActive("not any more")]
+    house.log.become(Leadership.ACTIVE)
+    await house.until("begin", "end")
+    house.activity._changed.set()
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    async with asyncio.timeout(60):
+        await house.activity.stop()

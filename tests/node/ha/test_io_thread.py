@@ -1,0 +1,41 @@
+"""What runs on the thread is waited for, also by who is cancelled."""
+
+import asyncio
+import threading
+
+import pytest
+
+from strongroom_node.ha.io_thread import Worker
+
+
+async def test_results_and_errors_come_back():
+    worker = Worker("w")
+    assert await worker.run(divmod, 7, 2) == (3, 1)
+    with pytest.raises(ZeroDivisionError):
+        await worker.run(divmod, 1, 0)
+    worker.close()
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_who_is_cancelled_waits_for_the_end(fails):
+    worker, go, begun, ended = Worker("w"), threading.Event(), threading.Event(), []
+
+    def work():
+        begun.set()
+        go.wait(10)
+        ended.append(1)
+        if fails:
+            raise OSError
+
+    running = asyncio.ensure_future(worker.run(work))
+    while not begun.is_set():
+        await asyncio.sleep(0)
+    running.cancel()
+    for _ in range(20):
+        await asyncio.sleep(0)
+    assert not running.done()
+    go.set()
+    with pytest.raises(asyncio.CancelledError):
+        await running
+    assert ended == [1]
+    worker.close()
