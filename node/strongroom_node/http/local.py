@@ -11,6 +11,7 @@ from strongroom_node.http.fields import read_small_body
 from strongroom_node.http.forwarded_for import is_within
 from strongroom_node.http.response import of_json
 from strongroom_node.http.wire.head import Head
+from strongroom_node.sdk.errors import format_multierror
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse
 from strongroom_storage.crypto.entropy import random_uuid
@@ -129,7 +130,7 @@ async def ceremony(core: "Core", head: Head, body: bytes, path: str, remote: tup
 
 def refused(_core: "Core", _head: Head, _query: str) -> EncodedResponse:
     """Reject an unauthenticated rekey or root generation endpoint that this listener disables."""
-    raise WireError(405, "1 error occurred:\n\t* unsupported operation\n\n")
+    raise WireError(405, format_multierror("unsupported operation"))
 
 
 def in_flight(core: "Core", head: Head, _query: str) -> EncodedResponse:

@@ -3,7 +3,7 @@
 import base64
 import binascii
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -12,6 +12,7 @@ from strongroom_node.policy import capability
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import TemplateInvalid, check_template
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.errors import format_multierror
 
 _TOP_KEYS: Final = frozenset({"name", "path"})
 _IGNORED_KEYS: Final = ("mfa_methods", "control_group")
@@ -73,12 +74,6 @@ def parse_policy(name: str, text: str) -> Policy:
         raise PolicyInvalid(str(error)) from None
 
 
-def format_multierror(reasons: Sequence[str]) -> str:
-    """Format several errors like Go's multierror."""
-    head = "1 error occurred:" if len(reasons) == 1 else f"{len(reasons)} errors occurred:"
-    return head + "".join(f"\n\t* {reason}" for reason in reasons) + "\n\n"
-
-
 def _quote_string(text: str) -> str:
     """Quote a string, escaping quotes and line breaks."""
     return json.dumps(text, ensure_ascii=False)
@@ -91,7 +86,7 @@ def _check_keys(tree: hcl.ObjectValue, valid_keys: frozenset[str], prefix: str =
         if item.name not in valid_keys
     ]
     if reasons:
-        raise _ParseError(format_multierror(reasons))
+        raise _ParseError(format_multierror(*reasons))
 
 
 def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectValue]]:

@@ -6,7 +6,8 @@ from string import ascii_lowercase, ascii_uppercase, digits
 from typing import Final
 
 from strongroom_node import hcl
-from strongroom_node.policy.parse import decode_text, format_multierror
+from strongroom_node.policy.parse import decode_text
+from strongroom_node.sdk.errors import format_multierror
 
 LENGTH_MIN: Final = 4
 LENGTH_MAX: Final = 100
@@ -57,7 +58,7 @@ def parse_password_policy(text: str) -> PasswordPolicy:
         raise PasswordPolicyInvalid(f"invalid password policy: {error}{error.hint}") from None
     reasons = list(_find_errors(policy))
     if reasons:
-        raise PasswordPolicyInvalid("invalid password policy: " + format_multierror(reasons))
+        raise PasswordPolicyInvalid("invalid password policy: " + format_multierror(*reasons))
     if not LENGTH_MIN <= policy.length <= LENGTH_MAX:
         raise PasswordPolicyInvalid(f"passwords must be between {LENGTH_MIN} and {LENGTH_MAX} characters")
     return policy

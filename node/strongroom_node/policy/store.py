@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 from strongroom_node.policy.acl import ACL, PolicySet
 from strongroom_node.policy.builtin import BUILTIN_TEXTS, DEFAULT_TEXT, IMMUTABLE, INTERNAL
-from strongroom_node.policy.parse import PolicyInvalid, decode_text, format_multierror, parse_policy
+from strongroom_node.policy.parse import PolicyInvalid, decode_text, parse_policy
 from strongroom_node.policy.password import (
     DEFAULT_POLICY,
     PasswordGenerator,
@@ -17,7 +17,7 @@ from strongroom_node.policy.password import (
 )
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.template import IdentityContext
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_storage.codec import pack, unpack
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.errors import InputRefused
@@ -221,17 +221,17 @@ class PolicyStore:
     async def write_password_policy(self, name: str, text: str) -> None:
         """Create or replace a password policy. Raises BadRequest."""
         if not name:
-            raise BadRequest(format_multierror(["missing policy name"]))
+            raise BadRequest(format_multierror("missing policy name"))
         if not text:
-            raise BadRequest(format_multierror(["missing policy"]))
+            raise BadRequest(format_multierror("missing policy"))
         if len(text) > PASSWORD_TEXT_CHARACTERS_MAX:
             reason = f"a password policy has at most {PASSWORD_TEXT_CHARACTERS_MAX} characters"
-            raise BadRequest(format_multierror([reason]))
+            raise BadRequest(format_multierror(reason))
         text = decode_text(text)
         try:
             parse_password_policy(text)
         except PasswordPolicyInvalid as error:
-            raise BadRequest(format_multierror([str(error)])) from None
+            raise BadRequest(format_multierror(str(error))) from None
         with self._passwords.transaction() as tx:
             tx.put(name, pack({"text": text}))
         await tx.commit()
@@ -248,7 +248,7 @@ class PolicyStore:
             return self._generator.generate(DEFAULT_POLICY)
         records = self._passwords.get_checked(name, _decode_password)
         if records is None:
-            raise NotFound(format_multierror(["policy does not exist"]))
+            raise NotFound(format_multierror("policy does not exist"))
         return self._generator.generate(records[1])
 
 

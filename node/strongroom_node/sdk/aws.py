@@ -59,7 +59,7 @@ class AWSErrorResponse(UpstreamFailed):
     """An AWS error response. `reason` is the AWS error message, which may name accounts and users."""
 
     def __init__(self, action: str, code: str, reason: str = "") -> None:
-        super().__init__(f"AWS refuses {action}: {code}")
+        super().__init__(f"AWS rejected {action}: {code}")
         self.code = code
         self.reason = reason
 
@@ -192,14 +192,14 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
     try:
         answer = await web.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
     except web.WebFailed as error:
-        raise AWSUnavailable(f"AWS does not answer: {error}") from error
+        raise AWSUnavailable(f"AWS is unreachable: {error}") from error
     root = _parse_xml(answer.body)
     if answer.status == 200 and root is not None:
         return root
     code = "" if root is None else root.findtext(".//{*}Code", "")
     is_throttled = "Throttl" in code or code == "RequestLimitExceeded"  # the second is EC2's
     if answer.status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
-        message = f"AWS answers {action} with status {answer.status}"
+        message = f"AWS responded to {action} with status {answer.status}"
         raise AWSUnavailable(message, is_throttled=is_throttled, status=answer.status)
     raise AWSErrorResponse(action, code, "" if root is None else _extract_error_message(code, root))
 

@@ -101,7 +101,7 @@ async def _rotate_root(engine: RootKeyEngine, _request: Request) -> Response | N
         try:
             await _finish_rotation(engine)
         except KeyNotPropagated:
-            answer.warn("AWS does not know the new key yet; it replaces the old one as soon as AWS does")
+            answer.warn("AWS does not accept the new key yet; the rotation completes as soon as it does")
         return answer
 
 
@@ -113,12 +113,12 @@ async def _start_rotation(engine: RootKeyEngine) -> KeyRotation:
     try:
         user = (await engine.call_with_key(root, "iam", "GetUser")).findtext(".//{*}User/{*}UserName", "")
         if not user:
-            raise BadRequest(f"the keys of {path} belong to the AWS account itself: make a user for them")
+            raise BadRequest(f"the keys of {path} belong to the AWS account's root user: use the keys of an IAM user")
         keys = await _list_access_keys(engine, user)
         if len(keys) >= KEYS_MAX:
             raise BadRequest(
-                f"AWS takes two keys of a user, and {user} has {' and '.join(keys)} already. "
-                f"{root.access_key} is the one of {path}: delete the other one"
+                f"AWS allows two access keys per user, and {user} has {' and '.join(keys)} already. "
+                f"{root.access_key} is the key of {path}: delete the other one"
             )
         await engine.system.require_active()
         made = await engine.call_with_key(root, "iam", "CreateAccessKey", UserName=user)

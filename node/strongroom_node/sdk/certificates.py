@@ -58,7 +58,7 @@ def parse_pem_blocks(text: str) -> list[Block]:
         except Base64Invalid as error:
             raise ValueError(str(error)) from error
     if text.count("-----BEGIN ") != len(blocks):
-        raise ValueError("a part has no end, or what is in it is no base64")
+        raise ValueError("a PEM block has no END line, or its content is not valid base64")
     return blocks
 
 
@@ -169,7 +169,7 @@ def _normalize_lines(content: bytes) -> bytes:
 
 
 def _refuse_password() -> str:
-    raise ValueError("the key is encrypted; a server cannot ask for its password")
+    raise ValueError("the key is encrypted, and the server cannot prompt for its passphrase")
 
 
 # Released names.

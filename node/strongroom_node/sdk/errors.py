@@ -4,6 +4,12 @@ from collections.abc import Iterable
 from typing import Any
 
 
+def format_multierror(*reasons: str) -> str:
+    """Format errors like Go's multierror, whose text Vault's clients match."""
+    head = "1 error occurred:" if len(reasons) == 1 else f"{len(reasons)} errors occurred:"
+    return head + "".join(f"\n\t* {reason}" for reason in reasons) + "\n\n"
+
+
 class RequestError(Exception):
     """A failed request, with the error messages for the caller.
 
@@ -35,14 +41,14 @@ class PolicyDenied(PermissionDenied):
     """A valid token lacks the capability. Clients match the exact message."""
 
     def __init__(self) -> None:
-        super().__init__("1 error occurred:\n\t* permission denied\n\n")
+        super().__init__(format_multierror("permission denied"))
 
 
 class InvalidToken(PermissionDenied):
     """The token is unknown, expired or revoked. Vault's agent logs in again when it sees this text."""
 
     def __init__(self) -> None:
-        super().__init__("2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n")
+        super().__init__(format_multierror("permission denied", "invalid token"))
 
 
 class NotFound(RequestError):
@@ -53,14 +59,14 @@ class UnsupportedPath(NotFound):
     """No path of the mount matches."""
 
     def __init__(self, *messages: str) -> None:
-        super().__init__(*(messages or ("1 error occurred:\n\t* unsupported path\n\n",)))
+        super().__init__(*(messages or (format_multierror("unsupported path"),)))
 
 
 class UnsupportedOperation(RequestError):
     """The path exists but does not support the operation. `verbs` lists the supported methods."""
 
     def __init__(self, *messages: str, verbs: Iterable[str] = ()) -> None:
-        super().__init__(*(messages or ("1 error occurred:\n\t* unsupported operation\n\n",)))
+        super().__init__(*(messages or (format_multierror("unsupported operation"),)))
         self.verbs = tuple(verbs)
 
 

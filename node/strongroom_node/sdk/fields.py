@@ -378,8 +378,8 @@ def _decode_base64(text: str) -> str:
 
 
 PAGE_FIELDS: Final[dict[str, Field]] = {
-    "after": Text("List only what comes after this name.", query=True),
-    "limit": Int("List at most this many; all if not positive.", default=-1, query=True),
+    "after": Text("List only the names that sort after this one.", query=True),
+    "limit": Int("Maximum number of names to list; 0 or less lists all.", default=-1, query=True),
 }
 """The pagination fields of every list path; `Request.page` reads them."""
 

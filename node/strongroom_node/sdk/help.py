@@ -57,17 +57,17 @@ def _format_fields(title: str, fields: Mapping[str, Field]) -> list[str]:
 def _describe_token_requirement(path: Path) -> str:
     """Describe the path's token requirement if it differs from the normal policy check."""
     if path.unauthenticated:
-        return "None is needed."
+        return "No token is required."
     if path.any_token:
-        return "Any valid one will do, whatever its policies."
-    return "Its policies must grant sudo as well." if path.sudo else ""
+        return "Any valid token is accepted, regardless of its policies."
+    return "The token also needs the sudo capability." if path.sudo else ""
 
 
 def _format_engine_help(kind: EngineType, table: PathTable) -> str:
     lines = ["## DESCRIPTION", "", kind.help or kind.summary, "", "## PATHS", ""]
     lines.append("The following paths are supported by this engine. To view help for")
     lines.append("any of the paths below, use the help command with any route matching")
-    lines.append("the path pattern. Depending on the policy of your token, some may be refused.")
+    lines.append("the path pattern. Depending on the policy of your token, some may be denied.")
     for path in table.paths:
         lines += ["", f"    ^{path.pattern}$", f"        {path.help}"]
     return "\n".join(lines) + "\n"

@@ -120,9 +120,9 @@ class Path:
         if self.verbatim and not (self.unauthenticated and _VERBATIM.fullmatch(self.pattern)):
             raise ValueError(f"{self.pattern} cannot be verbatim")
         if self.writes is not None and self.where is not Where.ANY:
-            raise ValueError(f"{self.pattern} is answered by one node whatever it writes")
+            raise ValueError(f"{self.pattern} has a fixed node, so it cannot declare `writes`")
         if self.record is not None and self.read is None:
-            raise ValueError(f"{self.pattern} cannot be read, so no record answers it")
+            raise ValueError(f"{self.pattern} has no read handler, so it cannot declare `record`")
         if self.sudo and (self.unauthenticated or self.any_token):
             raise ValueError(f"{self.pattern} cannot need sudo and no policy")
         object.__setattr__(self, "needs_policy", not (self.unauthenticated or self.any_token))

@@ -135,7 +135,7 @@ async def rotate(passwords: Passwords, keeper: RotationTarget, now: Callable[[],
                 case Step.END:
                     return stored
                 case Step.GIVE_UP:
-                    raise RotationRefused(f"the new password of {username} is refused")
+                    raise RotationRefused(f"the new password of {username} was rejected")
                 case _:
                     assert_never(step)
         except PasswordRefused:

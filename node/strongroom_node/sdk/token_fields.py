@@ -18,14 +18,14 @@ _DEFAULT_TYPES: Final = frozenset({"default-service", "default-batch"})
 TOKEN_FIELDS: Final[dict[str, Field]] = {
     "alias_metadata": KeyValue("Custom metadata that each login sets on the caller's entity alias."),
     "token_bound_cidrs": StringList("Addresses or CIDR blocks from which login and the token's use are allowed."),
-    "token_explicit_max_ttl": Duration("Longest life of the token, renewals included; no later change extends it."),
-    "token_max_ttl": Duration("Longest life of the token, renewals included."),
-    "token_no_default_policy": Bool("Leave the default policy off the token."),
-    "token_num_uses": Int("How many requests the token is good for; 0 for any number."),
-    "token_period": Duration("Renewing sets the token's life to this period, for ever."),
+    "token_explicit_max_ttl": Duration("Hard limit of the token's lifetime, which no later change extends."),
+    "token_max_ttl": Duration("Maximum lifetime of the token, including renewals."),
+    "token_no_default_policy": Bool("Do not attach the default policy to the token."),
+    "token_num_uses": Int("Maximum number of uses of the token; 0 means unlimited."),
+    "token_period": Duration("Period of a periodic token: each renewal resets its TTL to this value."),
     "token_policies": StringList("Names of the token's policies."),
     "token_strictly_bind_ip": Bool("Bind the token to the address that logged in."),
-    "token_ttl": Duration("First life of the token."),
+    "token_ttl": Duration("Initial TTL of the token."),
     "token_type": Text("service, batch or default."),
 }
 

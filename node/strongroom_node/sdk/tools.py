@@ -91,13 +91,13 @@ async def digest(engine: Engine, request: Request) -> Response:
 
 
 _RANDOM_FIELDS: Final[dict[str, Field]] = {
-    "bytes": Int("How many bytes.", default=RANDOM_BYTES_DEFAULT),
+    "bytes": Int("Number of bytes.", default=RANDOM_BYTES_DEFAULT),
     "format": Text("hex or base64.", default="base64"),
     "source": Text("platform, seal or all.", default="platform"),
     "drbg": Ignored("Random bytes always come from the kernel's generator."),
 }
 _HASH_FIELDS: Final[dict[str, Field]] = {
-    "input": Text("What to hash, in base64.", required=True, max_length=BULK_LENGTH_MAX),
+    "input": Text("Input to hash, in base64.", required=True, max_length=BULK_LENGTH_MAX),
     "algorithm": Text("sha2-224, sha2-256, sha2-384, sha2-512, or sha3- with the same sizes.", default="sha2-256"),
     "format": Text("hex or base64.", default="hex"),
 }
@@ -109,14 +109,14 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
         Path(f"{prefix}random", fields=_RANDOM_FIELDS, update=random, where=Where.ANY, help="Generate random bytes."),
         Path(
             f"{prefix}random/{{source_or_bytes}}",
-            fields={**_RANDOM_FIELDS, "source_or_bytes": Text("The source, or how many bytes.")},
+            fields={**_RANDOM_FIELDS, "source_or_bytes": Text("The source, or the number of bytes.")},
             update=generate_random_from_url,
             where=Where.ANY,
             help="Generate random bytes.",
         ),
         Path(
             f"{prefix}random/{{source}}/{{urlbytes}}",
-            fields={**_RANDOM_FIELDS, "urlbytes": Text("How many bytes.")},
+            fields={**_RANDOM_FIELDS, "urlbytes": Text("Number of bytes.")},
             update=random,
             where=Where.ANY,
             help="Generate random bytes.",

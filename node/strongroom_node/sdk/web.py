@@ -75,7 +75,7 @@ async def send_request(
     sent = {"Accept-Encoding": "identity", **(headers or {})}
     server = url.split("/")[2] if "://" in url else ""
     if _asking[server] >= CONCURRENT_REQUESTS_MAX:
-        raise WebFailed("too many questions to this server wait for answers")
+        raise WebFailed("too many requests to this server are in flight")
     _asking[server] += 1
     try:
         await load("strongroom_node.sdk.web_client")

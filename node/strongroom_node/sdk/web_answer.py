@@ -25,10 +25,10 @@ class WebResponse:
         try:
             return msgspec.json.decode(self.body)
         except (msgspec.DecodeError, UnicodeError, RecursionError):
-            raise WebFailed("the answer is not JSON") from None
+            raise WebFailed("the response is not JSON") from None
 
 
-INSIDE: Final = "a document named an address that only the operator may name"
+INSIDE: Final = "a fetched document refers to a private address, which only the operator may configure"
 """The WebFailed message for a URL in a document that points into the internal network."""
 
 _TRANSLATED: Final = tuple(IPv6Network(text) for text in ("64:ff9b::/96", "64:ff9b:1::/48", "2001::/32", "2002::/16"))

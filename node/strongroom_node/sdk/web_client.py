@@ -95,19 +95,19 @@ async def exchange(
             async for chunk in response.content.iter_chunked(1 << 16):
                 answer += chunk
                 if len(answer) > bytes_max:
-                    raise WebFailed("the answer is too long")
+                    raise WebFailed("the response is too large")
             return WebResponse(
                 response.status, {name.lower(): value for name, value in response.headers.items()}, bytes(answer)
             )
     except TimeoutError:
-        raise WebFailed(f"no answer in {seconds:.0f} seconds") from None
+        raise WebFailed(f"no response within {seconds:.0f} seconds") from None
     except (aiohttp.ClientError, ValueError, OSError) as error:
         raise WebFailed(_describe_error(error)) from None
 
 
 _REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (
     (aiohttp.ClientProxyConnectionError, "the proxy of HTTP_PROXY or HTTPS_PROXY cannot be reached"),
-    (aiohttp.ClientHttpProxyError, "the proxy of HTTPS_PROXY refuses to connect"),
+    (aiohttp.ClientHttpProxyError, "the proxy in HTTPS_PROXY rejected the connection"),
     (aiohttp.InvalidURL, "the address is no URL"),
     (aiohttp.ClientConnectorCertificateError, "the server's certificate is not trusted, or is not for this address"),
     (aiohttp.ClientConnectorDNSError, "the server's name cannot be resolved"),
@@ -126,4 +126,4 @@ def _describe_error(error: Exception) -> str:
         return f"cannot connect: {os.strerror(number).lower() if number else 'no route'}"
     if isinstance(error, aiohttp.ClientOSError):
         return "the server closed the connection"
-    return "the answer is not HTTP"
+    return "the response is not HTTP"

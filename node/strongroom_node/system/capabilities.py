@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 from strongroom_node.core.parts import Parts
 from strongroom_node.policy.acl import ACL
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -27,10 +27,10 @@ async def of_token(engine: "SystemEngine", request: Request) -> Response:
     paths = _parse_paths(request)
     token = request.get("token", "")
     if not token:
-        raise BadRequest("1 error occurred:\n\t* no token found\n\n")
+        raise BadRequest(format_multierror("no token found"))
     entry = engine.parts.tokens.lookup(token)
     if entry is None:
-        raise BadRequest("1 error occurred:\n\t* invalid token\n\n")
+        raise BadRequest(format_multierror("invalid token"))
     return await _build_response(engine, entry, paths)
 
 
@@ -39,7 +39,7 @@ async def of_accessor(engine: "SystemEngine", request: Request) -> Response:
     paths = _parse_paths(request)
     entry = engine.parts.tokens.lookup_accessor(request.get("accessor", ""))
     if entry is None:
-        raise BadRequest("1 error occurred:\n\t* invalid accessor\n\n")
+        raise BadRequest(format_multierror("invalid accessor"))
     return await _build_response(engine, entry, paths)
 
 

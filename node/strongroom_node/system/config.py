@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_node.sdk.fields import Bool, StringList, Text, WrittenName
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -38,7 +38,7 @@ async def write_cors(engine: "SystemEngine", request: Request) -> None:
     """Enable CORS for the given origins."""
     origins = request.get("allowed_origins") or []
     if not origins:
-        raise BadRequest("1 error occurred:\n\t* at least one origin or the wildcard must be provided\n\n")
+        raise BadRequest(format_multierror("at least one origin or the wildcard must be provided"))
     if "*" in origins and len(origins) > 1:
         raise BadRequest("to allow all origins the '*' must be the only value for allowed_origins")
     if "*" in origins and request.get("allow_credentials"):

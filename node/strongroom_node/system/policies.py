@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.errors import NotFound, format_multierror
 from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Ignored, Text, WrittenName
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -70,7 +70,7 @@ async def password_read(engine: "SystemEngine", request: Request) -> Response:
     """Return a password policy."""
     text: Any = engine.parts.policies.read_password_policy(request.get("name"))
     if text is None:
-        raise NotFound("1 error occurred:\n\t* policy does not exist\n\n")
+        raise NotFound(format_multierror("policy does not exist"))
     return Response(data={"policy": text})
 
 

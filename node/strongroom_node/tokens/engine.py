@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, DurationText, Field, Int, KeyValue, StringList, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -103,14 +103,14 @@ def _build_lookup_response(engine: TokenEngine, entry: TokenEntry, token: str) -
 def _lookup_by_accessor(engine: TokenEngine, request: Request) -> TokenEntry:
     entry = engine.store.lookup_accessor(_require_accessor(request))
     if entry is None:
-        raise BadRequest("1 error occurred:\n\t* invalid accessor\n\n")
+        raise BadRequest(format_multierror("invalid accessor"))
     return entry
 
 
 def _require_accessor(request: Request) -> str:
     accessor: str = request.get("accessor", "")
     if not accessor:
-        raise BadRequest("1 error occurred:\n\t* missing accessor\n\n")
+        raise BadRequest(format_multierror("missing accessor"))
     return accessor
 
 

@@ -36,7 +36,7 @@ async def test_an_answer(server):
 )
 async def test_a_refusal_has_its_reason_but_no_signed_request(server, code, reason):
     server.answer("POST", "/", ERROR.format(code, code).encode(), 400)
-    with pytest.raises(AWSErrorResponse, match=f"AWS refuses AssumeRole: {code}") as refused:
+    with pytest.raises(AWSErrorResponse, match=f"AWS rejected AssumeRole: {code}") as refused:
         await ask(server.address)
     assert (refused.value.code, refused.value.reason) == (code, reason)
 
@@ -59,5 +59,5 @@ async def test_not_now(server, status, body, is_throttled):
 
 
 async def test_nobody_answers():
-    with pytest.raises(AWSUnavailable, match="AWS does not answer: cannot connect"):
+    with pytest.raises(AWSUnavailable, match="AWS is unreachable: cannot connect"):
         await ask(f"http://127.0.0.1:{free_port()}")

@@ -95,7 +95,7 @@ async def test_of_two_users_the_one_that_was_read_works_until_the_rotation_after
 async def test_a_password_that_is_refused_twice_is_replaced():
     users = Users(ONE, ["", "refuse", "", "", "refuse", "", "", ""])
     for message in ("first", "second"):
-        with pytest.raises(RotationRefused, match="of app is refused"):
+        with pytest.raises(RotationRefused, match="of app was rejected"):
             await rotate(users.stored, users, lambda: 0.0)
         assert bool(users.stored.next) is (message == "first")
     assert (await rotate(users.stored, users, lambda: 0.0)).given.password == "p3"

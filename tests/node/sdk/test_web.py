@@ -37,7 +37,7 @@ async def test_a_redirect_is_an_answer(server):
 
 async def test_what_is_too_long_or_no_json(server):
     server.answer("GET", "x", b"[" * 10_000)
-    with pytest.raises(web.WebFailed, match="too long"):
+    with pytest.raises(web.WebFailed, match="too large"):
         await web.send_request("GET", f"{server.address}/v1/x", bytes_max=9_999)
     for body in (b"[" * 10_000, b'"\xff"', b""):
         with pytest.raises(web.WebFailed, match="not JSON"):
@@ -48,7 +48,7 @@ async def test_silence_ends():
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
-        with pytest.raises(web.WebFailed, match="no answer"):
+        with pytest.raises(web.WebFailed, match="no response"):
             await web.send_request("GET", f"http://127.0.0.1:{silent.getsockname()[1]}", seconds=0.05)
 
 
@@ -107,7 +107,7 @@ async def test_the_way_out_may_be_a_proxy(server, monkeypatch):
     monkeypatch.setenv("HTTP_PROXY", server.address)
     monkeypatch.setenv("HTTPS_PROXY", server.address)
     assert (await web.send_request("GET", "http://github.example/user")).json() == {"login": "ann"}
-    with pytest.raises(web.WebFailed, match="the proxy of HTTPS_PROXY refuses"):
+    with pytest.raises(web.WebFailed, match="the proxy in HTTPS_PROXY rejected"):
         await web.send_request("GET", "https://github.example/user")
     monkeypatch.setenv("HTTP_PROXY", f"127.0.0.1:{free_port()}")
     with pytest.raises(web.WebFailed, match=r"proxy .* cannot be reached"):

@@ -5,7 +5,7 @@ from typing import Final
 
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, Mapping
 from strongroom_node.auth.ldap.lookup import BIND_FAILED, Person, authenticate, may_be
-from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap.connection import DirectoryFailed
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
@@ -100,7 +100,7 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Per
                 lambda connection: authenticate(connection, config, username, password)
             )
         except DirectoryFailed as error:
-            raise BadRequest(f"1 error occurred:\n\t* {error}\n\n") from None
+            raise BadRequest(format_multierror(str(error))) from None
     if person is None:
         raise CredentialsInvalid(BIND_FAILED)
     return person

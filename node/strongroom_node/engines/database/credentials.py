@@ -15,7 +15,7 @@ from strongroom_node.engines.database.roles import require_allowed
 from strongroom_node.engines.database.statements import read
 from strongroom_node.engines.database.usernames import new_name
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.intents import Intent, Write
 from strongroom_node.sdk.path import Path, Where
@@ -74,7 +74,7 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
 
     def require_free(source: StorageView | Transaction) -> None:
         if source.get(key) is not None:
-            raise BadRequest(f'1 error occurred:\n\t* user "{username}" already exists\n\n')
+            raise BadRequest(format_multierror(f'user "{username}" already exists'))
 
     def note(tx: Transaction) -> None:
         if CONFIGS.get(tx, role.db_name) is None:  # deleted meanwhile, and not retained to revoke this user
@@ -132,7 +132,7 @@ async def _create_user(
             await intent.drop(forget)
         if isinstance(error, StatementRefused):
             text = "; ".join(error.messages)
-            raise BadRequest(f"1 error occurred:\n\t* failed to execute query: {text}\n\n") from None
+            raise BadRequest(format_multierror(f"failed to execute query: {text}")) from None
         raise
 
 
@@ -144,7 +144,7 @@ def _require_allowed_role(engine: DatabaseEngine, name: str) -> tuple[Role, Data
     database = engine.database(role.db_name)
     require_allowed(name, database.config)
     if not read(role.creation_statements, database.plugin.dialect):
-        raise BadRequest("1 error occurred:\n\t* empty creation statements\n\n")
+        raise BadRequest(format_multierror("empty creation statements"))
     return role, database
 
 

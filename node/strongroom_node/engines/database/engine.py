@@ -15,7 +15,7 @@ from strongroom_node.engines.database.plugins.scram import scram_verifier
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, Config
 from strongroom_node.engines.database.statements import Statement, read
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
+from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError, format_multierror
 from strongroom_node.sdk.rotation import Account, Passwords
 from strongroom_node.sdk.running import BackgroundTasks
 
@@ -54,7 +54,7 @@ class DatabaseEngine(Engine):
             config = REMOVED.get(self.view, name)
         if config is None:
             self.forget(name)
-            raise NotConfigured(f'1 error occurred:\n\t* failed to find entry for connection with name: "{name}"\n\n')
+            raise NotConfigured(format_multierror(f'failed to find entry for connection with name: "{name}"'))
         return config
 
     def database(self, name: str, *, even_removed: bool = False) -> Database:

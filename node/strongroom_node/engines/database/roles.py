@@ -10,7 +10,7 @@ from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, Role
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, check_statements
 from strongroom_node.engines.database.statements import MYSQL, POSTGRESQL, Dialect, StatementInvalid, Statements, read
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, format_multierror
 from strongroom_node.sdk.fields import Duration, KeyValue, Text
 from strongroom_node.sdk.globs import matches_any
 from strongroom_node.sdk.records import apply_request_fields
@@ -71,7 +71,7 @@ class NotAllowed(BadRequest):
 def require_allowed(name: str, config: Config) -> None:
     """Raise NotAllowed unless the connection's `allowed_roles` includes the role."""
     if not matches_any(name, config.allowed_roles):
-        raise NotAllowed(f'1 error occurred:\n\t* "{name}" is not an allowed role\n\n')
+        raise NotAllowed(format_multierror(f'"{name}" is not an allowed role'))
 
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:

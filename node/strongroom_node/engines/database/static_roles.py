@@ -22,7 +22,7 @@ from strongroom_node.engines.database.rotating import (
     with_one_kind_of_times,
 )
 from strongroom_node.engines.database.statements import Statements, read
-from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
+from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable, format_multierror
 from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
@@ -121,7 +121,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             raise
         except BadRequest as error:
             await _replace_role(engine, name, before)  # the database rejected the rotation and is unchanged
-            raise BadRequest(f"1 error occurred:\n\t* {'; '.join(error.messages)}\n\n") from None
+            raise BadRequest(format_multierror("; ".join(error.messages))) from None
     if is_new and role.second_username:
         warnings.append(await _warn_if_memberships_differ(database, role))
     warning = "; ".join(filter(None, warnings))

@@ -179,7 +179,7 @@ def _is_replaced(engine: PKIEngine, certificate: Certificate, ends: int, latest:
 
 _PAGE: Final[dict[str, Field]] = {
     "after": Text("List only those with a greater serial number.", query=True),
-    "limit": Int("List at most this many; all if not positive.", default=-1, query=True),
+    "limit": Int("Maximum number of names to list; 0 or less lists all.", default=-1, query=True),
 }
 
 PATHS = (

@@ -149,7 +149,7 @@ async def _read_body(reply: "aiohttp.ClientResponse") -> bytes:
     async for part in reply.content.iter_chunked(1 << 16):
         parts += part
         if len(parts) > REPLY_BYTES_MAX:
-            raise JoinUnanswered("the answer is too long")
+            raise JoinUnanswered("the response is too large")
     return bytes(parts)
 
 

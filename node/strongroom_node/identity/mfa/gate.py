@@ -12,9 +12,8 @@ from strongroom_node.identity.mfa.records import Enforcement, Method, TOTPSettin
 from strongroom_node.identity.mfa.services import confirm_for
 from strongroom_node.identity.mfa.services.service import CONFIRM_SECONDS_MAX, Caller, FactorRefused, Outside
 from strongroom_node.identity.mfa.store import MFAStore
-from strongroom_node.policy.parse import format_multierror
 from strongroom_node.policy.template import IdentityContext, render_template
-from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.sdk.errors import PermissionDenied, format_multierror
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.web import WebFailed
 
@@ -93,7 +92,7 @@ class Gate:
         if not reasons:
             reasons = ["failed to find MFA credentials associated with any MFA method ID"]
         ids = " ".join(enforcement.mfa_method_ids)
-        told = format_multierror([*reasons, f"login MFA validation failed for methodID: [{ids}]"])
+        told = format_multierror(*reasons, f"login MFA validation failed for methodID: [{ids}]")
         raise PermissionDenied(f"failed to satisfy enforcement {enforcement.name}. error: {told}")
 
     async def _validate_factor(self, method: Method, person: Person, passcode: str) -> None:

@@ -62,7 +62,7 @@ def elements(content: bytes) -> list[tuple[int, bytes]]:
     while at < len(content):
         where = span(content, at)
         if where is None or where[1] > len(content):
-            raise BERInvalid("an element ends behind the one that holds it")
+            raise BERInvalid("an element extends beyond its parent")
         found.append((content[at], content[where[0] : where[1]]))
         at = where[1]
     return found

@@ -115,7 +115,7 @@ class _Wire(asyncio.Protocol):
         while True:
             where = span(self.buffer)
             if where is not None and where[1] > MESSAGE_BYTES_MAX:
-                raise BERInvalid("the answer is too long")
+                raise BERInvalid("the response is too large")
             if where is not None and where[1] <= len(self.buffer):
                 content = bytes(self.buffer[where[0] : where[1]])
                 del self.buffer[: where[1]]
@@ -279,7 +279,7 @@ class Connection:
         """Return the tag, content and controls of the next response to the latest request."""
         (_, number), (tag, content), *more = elements(await self._wire.message())
         if int.from_bytes(number) != self._number:  # 0 is a notice of disconnection
-            raise DirectoryDisconnected("the directory ended the conversation")
+            raise DirectoryDisconnected("the directory closed the connection")
         return tag, content, more[0][1] if more else b""
 
 
@@ -290,7 +290,7 @@ async def _guard_response(seconds: float) -> AsyncIterator[None]:
         async with asyncio.timeout(seconds or None):
             yield
     except TimeoutError:
-        raise DirectoryFailed("the directory did not answer in time") from None
+        raise DirectoryFailed("the request to the directory timed out") from None
     except (ValueError, IndexError):
         raise DirectoryFailed("the directory does not speak LDAP") from None
 

@@ -48,7 +48,7 @@ def encode(text: str) -> bytes:
     """Encode a filter string as BER. Raises FilterInvalid."""
     text = text.strip()
     if len(text) > FILTER_CHARACTERS_MAX:
-        raise FilterInvalid(f"a search filter has at most {FILTER_CHARACTERS_MAX} characters")
+        raise FilterInvalid(f"the search filter exceeds {FILTER_CHARACTERS_MAX} characters")
     made, end = _parse_filter(text, 0, 0)
     if end != len(text):
         raise FilterInvalid("something follows the search filter")
@@ -58,9 +58,9 @@ def encode(text: str) -> bytes:
 def _parse_filter(text: str, at: int, depth: int) -> tuple[bytes, int]:
     """Parse the filter that starts at an offset, and return its encoding and its end offset."""
     if depth > DEPTH_MAX:
-        raise FilterInvalid(f"a search filter is nested at most {DEPTH_MAX} deep")
+        raise FilterInvalid(f"the search filter exceeds {DEPTH_MAX} levels of nesting")
     if not text.startswith("(", at):
-        raise FilterInvalid("a search filter begins with a parenthesis")
+        raise FilterInvalid("a search filter must start with a parenthesis")
     at += 1
     kind = text[at : at + 1]
     if kind == "!":

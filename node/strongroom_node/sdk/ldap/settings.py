@@ -29,34 +29,34 @@ GROUP_FILTER: Final = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMem
 USER_FILTER: Final = "({{.UserAttr}}={{.Username}})"
 
 FIELDS: Final[dict[str, Field]] = {
-    "url": Text("Addresses of the directory's servers, tried in order: ldap://host:389,ldaps://other."),
-    "starttls": Bool("Begin TLS on an ldap:// connection before anything is said."),
-    "insecure_tls": Bool("Take any certificate of the server: whoever stands between sees every password."),
-    "certificate": Text("Authorities that the server's certificate comes from, in PEM; the system's unless given."),
-    "client_tls_cert": Text("Certificate that is shown to the server, in PEM."),
-    "client_tls_key": Text("Key of that certificate, in PEM.", secret=True),
-    "tls_min_version": Text("tls10, tls11, tls12 or tls13."),
-    "tls_max_version": Text("tls10, tls11, tls12 or tls13."),
-    "connection_timeout": Duration("How long a server may take to take a connection; then the next is tried."),
-    "request_timeout": Duration("How long a server may take to answer."),
-    "binddn": Text("Account that looks for people and groups."),
-    "bindpass": Text("Password of that account.", secret=True),
-    "discoverdn": Bool("Look for people as nobody, without `binddn`."),
-    "userdn": Text("Where people are."),
-    "userattr": Text("Attribute with the name that people log in with."),
-    "userfilter": Text("Search for a person, with {{.UserAttr}} and {{.Username}}."),
-    "upndomain": Text("Log people in as username@domain, as Active Directory does."),
-    "groupdn": Text("Where groups are; without it nobody has any."),
-    "groupattr": Text("Attribute of what `groupfilter` finds that names the group."),
-    "groupfilter": Text("Search for a person's groups, with {{.UserDN}} and {{.Username}}."),
-    "anonymous_group_search": Bool("Look for groups as nobody."),
-    "use_token_groups": Bool("Take groups from Active Directory's tokenGroups, those within groups too."),
-    "use_pre111_group_cn_behavior": Bool("Take a name out of a group's DN only where that says CN in capitals."),
+    "url": Text("URLs of the LDAP servers, tried in order: ldap://host:389,ldaps://other."),
+    "starttls": Bool("Use StartTLS on ldap:// connections."),
+    "insecure_tls": Bool("Skip verification of the server's certificate. An attacker could intercept passwords."),
+    "certificate": Text("CA certificates that verify the server, in PEM. Defaults to the system's CAs."),
+    "client_tls_cert": Text("Client certificate for TLS, in PEM."),
+    "client_tls_key": Text("Private key of the client certificate, in PEM.", secret=True),
+    "tls_min_version": Text("Minimum TLS version: tls10, tls11, tls12 or tls13."),
+    "tls_max_version": Text("Maximum TLS version: tls10, tls11, tls12 or tls13."),
+    "connection_timeout": Duration("Connection timeout, after which the next server is tried."),
+    "request_timeout": Duration("Timeout of each request."),
+    "binddn": Text("DN of the account that searches for users and groups."),
+    "bindpass": Text("Password of `binddn`.", secret=True),
+    "discoverdn": Bool("Search for users with an anonymous bind, without `binddn`."),
+    "userdn": Text("Base DN of the user search."),
+    "userattr": Text("Attribute that holds the username."),
+    "userfilter": Text("Filter of the user search, with {{.UserAttr}} and {{.Username}}."),
+    "upndomain": Text("Bind as username@domain (an Active Directory userPrincipalName)."),
+    "groupdn": Text("Base DN of the group search. Without it, users have no LDAP groups."),
+    "groupattr": Text("Attribute of a group search result that holds the group's name."),
+    "groupfilter": Text("Filter of the group search, with {{.UserDN}} and {{.Username}}."),
+    "anonymous_group_search": Bool("Search for groups with an anonymous bind."),
+    "use_token_groups": Bool("Read groups, including nested ones, from Active Directory's tokenGroups."),
+    "use_pre111_group_cn_behavior": Bool("Extract a group's name from its DN only if `CN` is in capitals."),
     "dereference_aliases": Text("Follow aliases: never, finding, searching or always."),
     "max_page_size": Int("Page size of the group search; 0 or less disables paging."),
-    "case_sensitive_names": Bool("Tell local users and groups apart by case."),
+    "case_sensitive_names": Bool("Treat the names of local users and groups as case-sensitive."),
     "deny_null_bind": Bool("Has no effect: an empty password never logs in."),
-    "username_as_alias": Bool("Name people's aliases after what they typed, not after `userattr`."),
+    "username_as_alias": Bool("Use the typed username as the alias name, instead of the value of `userattr`."),
 }
 
 
@@ -114,7 +114,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return the servers in the order in which to try them. Raises ValueError."""
         found = [_parse_address(text.strip()) for text in self.url.split(",") if text.strip()]
         if not 1 <= len(found) <= SERVERS_MAX:
-            raise ValueError(f"'url' names one to {SERVERS_MAX} servers")
+            raise ValueError(f"'url' must list 1 to {SERVERS_MAX} servers")
         return found
 
     def tls(self) -> ssl.SSLContext:
@@ -170,14 +170,14 @@ def check_group_filter(settings: Settings) -> str:
     try:
         filters.encode(filters.fill(settings.groupfilter, {"UserDN": "a", "Username": "a"}))
     except ValueError as error:
-        return f"nobody can log in with this groupfilter: {error}"
+        return f"every login will fail with this groupfilter: {error}"
     return ""
 
 
 def _parse_address(url: str) -> Address:
     parts = urlsplit(url)
     if parts.scheme not in _PORTS or not parts.hostname:
-        raise ValueError("'url' is made of addresses like ldap://host:389 or ldaps://host")
+        raise ValueError("'url' must list addresses such as ldap://host:389 or ldaps://host")
     return Address(url, parts.hostname, parts.port or _PORTS[parts.scheme], parts.scheme == "ldaps")
 
 

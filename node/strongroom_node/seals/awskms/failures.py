@@ -69,4 +69,4 @@ def _classify_error_response(error: exceptions.ClientError) -> SealError:
     if code in _WAIT or status == 429 or status >= 500:
         return SealUnavailable(f"AWS answers {operation} with {code}")
     reason = _REASONS.get(code)
-    return SealRefused(f"AWS refuses {operation}: {code}" + (f": {reason}" if reason else ""))
+    return SealRefused(f"AWS rejected {operation}: {code}" + (f": {reason}" if reason else ""))

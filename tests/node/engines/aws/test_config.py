@@ -110,7 +110,7 @@ async def test_an_outage_is_answered_at_once_until_it_is_over(node, aws, monkeyp
     monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{free_port()}")
     refusal = await node.refusal("read", "aws/creds/user")
     assert refusal.messages == (
-        'aws "aws/" cannot be reached (AWS does not answer: cannot connect: connection refused)',
+        'aws "aws/" cannot be reached (AWS is unreachable: cannot connect: connection refused)',
     )
     assert "next try in" in (await node.refusal("read", "aws/creds/user")).messages[0]
     monkeypatch.setenv("AWS_ENDPOINT_URL", aws.address)

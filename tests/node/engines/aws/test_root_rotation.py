@@ -47,7 +47,7 @@ async def test_a_task_goes_on_where_a_request_was_cut_off(node, aws, moto, admin
 async def test_both_keys_stay_until_aws_knows_the_new_one(node, aws, moto, admin):
     aws.begin(**{f"n{number}": "InvalidClientTokenId" for number in range(4, 12)})
     answer = await node.ask("update", "aws/config/rotate-root")
-    assert "does not know the new key yet" in answer.warnings[0]
+    assert "does not accept the new key yet" in answer.warnings[0]
     assert await configured(node) == admin.access_key
     assert keys_of(moto, "vault") == [admin.access_key, answer.data["access_key"]]
     await task_done(node, "rotate-root", "root")
@@ -91,7 +91,7 @@ async def test_a_second_key_is_named(node, aws, moto, admin):
     moto.call("iam", "CreateAccessKey", UserName="vault")
     refusal = await node.refusal("update", "aws/config/rotate-root")
     assert " and ".join(keys_of(moto, "vault")) in refusal.messages[0]
-    assert f"{admin.access_key} is the one of config/root" in refusal.messages[0]
+    assert f"{admin.access_key} is the key of config/root" in refusal.messages[0]
 
 
 async def test_keys_that_somebody_configured_meanwhile_stay(node, aws, moto, admin):

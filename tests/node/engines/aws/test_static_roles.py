@@ -118,7 +118,7 @@ async def test_a_new_key_is_kept_though_nobody_can_try_it(node, aws, moto):
 async def test_what_is_refused_leaves_no_role(node, aws):
     for fields, reason in (
         ({"username": ""}, "missing 'username' parameter"),
-        ({"username": "nobody"}, "AWS refuses GetUser: NoSuchEntity"),
+        ({"username": "nobody"}, "AWS rejected GetUser: NoSuchEntity"),
         ({"rotation_period": 59}, "rotation_period must be 60 seconds or more"),
         ({"keys": 3}, "keys must be 1 or 2"),
     ):

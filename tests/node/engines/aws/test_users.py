@@ -100,7 +100,7 @@ async def test_a_user_that_aws_refuses_is_removed_at_once(node, aws, moto):
         aws.begin(**{f"n{number}": "LimitExceeded"})
         refusal = await node.refusal("read", "aws/creds/s3")
         assert isinstance(refusal, BadRequest)
-        assert refusal.messages[0].startswith(f"AWS refuses {action}: LimitExceeded: the test wants it")
+        assert refusal.messages[0].startswith(f"AWS rejected {action}: LimitExceeded: the test wants it")
         assert not there(moto)
         aws.begin()
         await remove_all(node)
@@ -198,6 +198,6 @@ async def test_what_the_operator_has_to_mend_is_said_so(node, aws):
     aws.begin(n1="AccessDenied")
     refusal = await node.refusal("read", "aws/creds/s3")
     assert isinstance(refusal, SystemRejected)
-    assert refusal.messages[0].startswith("AWS refuses CreateUser: AccessDenied: the test wants it")
+    assert refusal.messages[0].startswith("AWS rejected CreateUser: AccessDenied: the test wants it")
     (shown,) = (await node.ask("read", "sys/connections")).data["connections"]
     assert shown["state"] == "refused"

@@ -172,7 +172,7 @@ async def test_answers_that_are_none(scripted, answer):
 async def test_silence_ends(scripted):
     async with scripted(waits=True) as port:
         made = await Connection.open("127.0.0.1", port, None, 0.05)
-        with pytest.raises(DirectoryFailed, match="in time"):
+        with pytest.raises(DirectoryFailed, match="timed out"):
             await made.bind("cn=a", "b")
         await end(made)
 

@@ -111,7 +111,7 @@ async def test_the_region_of_the_instance_counts_if_nobody_names_one(given, monk
 
 @pytest.mark.parametrize("key_id", ["alias/missing", "00000000-0000-0000-0000-000000000000"])
 async def test_a_key_that_is_not_there_is_refused_by_code(given, key_id):
-    with pytest.raises(SealRefused, match="AWS refuses Encrypt: NotFoundException: there is no such key"):
+    with pytest.raises(SealRefused, match="AWS rejected Encrypt: NotFoundException: there is no such key"):
         await keys(given, kms_key_id=key_id).encrypt(KEY)
 
 

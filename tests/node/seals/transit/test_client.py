@@ -92,7 +92,7 @@ async def test_what_is_no_answer_of_an_api(server, body):
 
 async def test_an_endless_answer_is_not_read_to_its_end(server):
     server.answer("POST", "x", b" " * (ANSWER_BYTES_MAX + 1))
-    assert "too long" in await failure(server, SealUnavailable)
+    assert "too large" in await failure(server, SealUnavailable)
 
 
 async def test_a_redirect_is_followed_once_and_not_to_another_scheme(server):
