@@ -1,4 +1,4 @@
-"""The version of Vault that the server and the CLI report."""
+"""The versions that the server and the CLI report: the compatible version of Vault, and that of this build."""
 
 from typing import Final
 
@@ -8,3 +8,13 @@ VAULT_VERSION: Final = "1.21.0"
 Raise it only when the fields of the later version work. Vault 2.0 also requires a token for rekeying and for
 generating a root token, which would break existing programs.
 """
+
+
+def read_build_version() -> str:
+    """Return the installed package's version, such as `0.2.20270102030405+g1a2b3c4d`; see `build_version.py`."""
+    from importlib.metadata import PackageNotFoundError, version  # noqa: PLC0415 -- too slow for every CLI command
+
+    try:
+        return version("strongroom")
+    except PackageNotFoundError:
+        return "unknown"

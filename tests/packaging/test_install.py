@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.manual import PROJECT, read_quick_start, run_steps
+from support.manual import PROJECT, Step, read_quick_start, run_steps
 from support.server import clean_environment
 
 PLACEHOLDER = "git+https://HOST/strongroom.git"
@@ -39,4 +39,5 @@ def test_the_readme_installs_it_and_reads_a_first_secret(tmp_path, source):
     assert PLACEHOLDER in install
     command = ["bash", "-euc", install.replace(PLACEHOLDER, source(tmp_path))]
     subprocess.run(command, cwd=tmp_path, env=clean_environment(tmp_path, environment), check=True)
-    run_steps([quick_start], tmp_path, environment)
+    run_steps([quick_start, Step("strongroom deploy-files\n", "Success! ...")], tmp_path, environment)
+    assert os.access(tmp_path / "deploy/container/entrypoint.sh", os.X_OK)

@@ -9,6 +9,7 @@ import pytest
 
 PROJECT = Path(__file__).resolve().parents[2]
 PACKAGES = {"strongroom_storage", "strongroom_cluster", "strongroom_node", "strongroom_client"}
+DEPLOY = "strongroom_node/deploy/"
 MODULES_MAX = 125
 """With those of Python itself, which are most."""
 SERVER_SIDE = (
@@ -53,7 +54,7 @@ def test_wheel_holds_code_types_and_licence_only(wheel: zipfile.ZipFile) -> None
     names = wheel.namelist()
     assert {f"{package}/py.typed" for package in PACKAGES} <= set(names)
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in names)
-    inside = [name for name in names if name.split("/")[0] in PACKAGES]
+    inside = [name for name in names if name.split("/")[0] in PACKAGES and not name.startswith(DEPLOY)]
     assert not [name for name in inside if not name.endswith((".py", ".typed"))]
 
 
@@ -65,6 +66,11 @@ def test_wheel_holds_every_module_of_the_tree(wheel: zipfile.ZipFile) -> None:
         for path in package.rglob("*.py")
     }
     assert in_tree <= set(wheel.namelist())
+
+
+def test_wheel_holds_the_deployment_files(wheel: zipfile.ZipFile) -> None:
+    in_tree = {path.relative_to(PROJECT / "deploy") for path in (PROJECT / "deploy").rglob("*") if path.is_file()}
+    assert {Path(name.removeprefix(DEPLOY)) for name in wheel.namelist() if name.startswith(DEPLOY)} == in_tree
 
 
 def test_wheel_declares_its_command(wheel: zipfile.ZipFile) -> None:

@@ -216,6 +216,7 @@ COMMANDS: Final[dict[str, Node]] = {
     "audit": _AUDIT,
     "auth": _AUTH,
     "debug": _make_leaf("debug:DEBUG", "Record a server's state for a while"),
+    "deploy-files": _make_leaf("deploy_files:DEPLOY_FILES", "Write the deployment files and runbooks"),
     "kv": _KV,
     "lease": _LEASE,
     "monitor": _make_leaf("monitor:MONITOR", "Stream the log messages of a server"),

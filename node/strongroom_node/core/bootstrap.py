@@ -5,10 +5,10 @@ import msgspec
 from strongroom_node.core.mounts import Mount, MountTable, default_mounts, new_accessor
 from strongroom_node.core.settings import Settings
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_node.version import VAULT_VERSION
+from strongroom_node.version import VAULT_VERSION, read_build_version
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 
-PRODUCT_VERSION = f"{VAULT_VERSION}+strongroom.0.1.0"
+PRODUCT_VERSION = f"{VAULT_VERSION}+strongroom.{read_build_version().replace('+', '.')}"
 """The version in API responses. The Terraform provider assumes Enterprise if the text after `+` contains `ent`."""
 
 

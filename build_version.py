@@ -1,0 +1,47 @@
+"""The version of a build, which hatchling computes when it builds the server or the client.
+
+Only the branch `main` is published, so the version cannot come from a tag. It is `SERIES.TIME+gCOMMIT`, where TIME is
+the commit's time in UTC: a later commit has a higher version, even in a shallow clone. If the source differs from the
+commit, or there is no repository, the part after `+` is a hash of the source instead.
+"""
+
+import hashlib
+import subprocess
+from datetime import UTC, datetime
+from pathlib import Path
+
+SERIES = "0.2"
+SOURCE_DIRECTORIES = ("client", "cluster", "node", "storage")
+
+
+def compute_version(project: Path) -> str:
+    """Return the version of the source tree at `project`."""
+    head = _run_git(project, "log", "-1", "--abbrev=8", "--format=%ct %h")
+    if not head:
+        return f"{SERIES}.0+src{_hash_source(project)}"
+    seconds, commit = head.split()[-2:]
+    is_modified = _run_git(project, "status", "--porcelain", "--", *SOURCE_DIRECTORIES)
+    local = f"src{_hash_source(project)}" if is_modified else f"g{commit}"
+    return f"{SERIES}.{datetime.fromtimestamp(int(seconds), UTC):%Y%m%d%H%M%S}+{local}"
+
+
+def _run_git(project: Path, *arguments: str) -> str:
+    """Return git's output, or "" if git is missing or `project` is not the root of a repository."""
+    if not (project / ".git").exists():
+        return ""
+    try:
+        return subprocess.check_output(["git", *arguments], cwd=project, text=True)  # noqa: S603, S607 -- fixed arguments
+    except (OSError, subprocess.CalledProcessError):
+        return ""
+
+
+def _hash_source(project: Path) -> str:
+    digest = hashlib.sha256()
+    for directory in SOURCE_DIRECTORIES:
+        for path in sorted((project / directory).glob("strongroom_*/**/*")):
+            if path.is_file() and path.suffix != ".pyc":
+                digest.update(path.relative_to(project).as_posix().encode() + b"\0" + path.read_bytes() + b"\0")
+    return digest.hexdigest()[:8]
+
+
+VERSION = compute_version(Path(__file__).resolve().parent)

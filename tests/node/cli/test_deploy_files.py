@@ -1,0 +1,29 @@
+"""`deploy-files` writes the files of `deploy/` and overwrites nothing."""
+
+import os
+
+from support.manual import PROJECT
+
+
+def read_tree(root):
+    files = (path for path in root.rglob("*") if path.is_file())
+    return {path.relative_to(root): (path.read_bytes(), os.access(path, os.X_OK)) for path in files}
+
+
+def test_the_files_go_to_deploy_by_default(strongroom, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert strongroom("deploy-files").code == 0
+    assert read_tree(tmp_path / "deploy") == read_tree(PROJECT / "deploy")
+
+
+def test_a_directory_with_files_is_left_unchanged(strongroom, tmp_path):
+    (tmp_path / "README.md").write_text("edited")
+    outcome = strongroom("deploy-files", str(tmp_path))
+    assert (outcome.code, "is not empty" in outcome.err) == (1, True)
+    assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [("README.md", "edited")]
+
+
+def test_a_file_in_place_of_the_directory_is_named(strongroom, tmp_path):
+    (tmp_path / "file").touch()
+    outcome = strongroom("deploy-files", str(tmp_path / "file"))
+    assert (outcome.code, "Not a directory" in outcome.err) == (1, True)
