@@ -1,1 +1,1 @@
-"""The agent: automatic authentication, templates, a child process and the API proxy."""
+"""`strongroom agent` and `strongroom proxy`: a client process that logs in and delivers secrets to applications."""

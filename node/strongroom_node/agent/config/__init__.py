@@ -1,0 +1,1 @@
+"""The configuration of the agent and the proxy: its schema, decoding, merging and validation."""

@@ -1,0 +1,97 @@
+"""Decoding of `auto_auth`, with its method and sinks."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from strongroom_node.agent.config.blocks import decode_fields, find_block, list_blocks, read_type
+from strongroom_node.agent.config.methods import METHODS, explain_unsupported
+from strongroom_node.agent.config.schema import AutoAuthConfig, MethodConfig, SinkConfig, SinkFile
+from strongroom_node.config.decode import decode
+from strongroom_node.config.report import Report
+from strongroom_node.hcl import Block, HCLError, ObjectValue
+
+
+def decode_auto_auth(block: Block, report: Report, environ: Mapping[str, str]) -> AutoAuthConfig:
+    """Decode the `auto_auth` block. Raises HCLError."""
+    fields = decode_fields(AutoAuthConfig, block.body, report, ("method", "sink", "sinks"))
+    method_block = find_block(block.body, "method", labels=1)
+    if method_block is None:
+        raise HCLError(block.position, 'auto_auth needs a "method" block')
+    method = _decode_method(method_block, report)
+    sinks = tuple(_decode_sink(sink, report, environ) for sink in _list_sinks(block.body))
+    if method.wrap_ttl and len(sinks) != 1:
+        raise HCLError(method_block.position, "a method with wrap_ttl needs exactly one sink")
+    if method.wrap_ttl and sinks[0].wrap_ttl:
+        raise HCLError(method_block.position, "wrap_ttl cannot be set on both the method and the sink")
+    return AutoAuthConfig(method=method, sinks=sinks, **fields)
+
+
+def _list_sinks(body: ObjectValue) -> list[Block]:
+    """List the sinks. Vault's JSON examples also use `"sinks": [{"sink": {...}}]` and `"sinks": [{...}]`."""
+    sinks = list_blocks(body, "sink", labels=1)
+    for entry in list_blocks(body, "sinks"):
+        sinks += list_blocks(entry.body, "sink", labels=1) or [entry]
+    return sinks
+
+
+def _decode_method(block: Block, report: Report) -> MethodConfig:
+    fields = decode_fields(MethodConfig, block.body, report, ("config",))
+    method_type = read_type(block, fields, "method")
+    if method_type not in METHODS:
+        raise HCLError(block.position, explain_unsupported(method_type))
+    method = MethodConfig(**fields)
+    method = replace(
+        method,
+        type=method_type,
+        mount_path=method.mount_path.strip("/") or f"auth/{method_type}",
+        min_backoff=method.min_backoff or MethodConfig().min_backoff,
+        max_backoff=method.max_backoff or MethodConfig().max_backoff,
+        settings=_decode_method_settings(method_type, block, report),
+        place=report.place(block.position),
+    )
+    if method.min_backoff > method.max_backoff:
+        raise HCLError(block.position, "min_backoff cannot be greater than max_backoff")
+    if method.wrap_ttl and method_type == "token_file":
+        raise HCLError(block.position, "the token_file method does not log in; set wrap_ttl on the sink instead")
+    return method
+
+
+def _decode_method_settings(method_type: str, block: Block, report: Report) -> dict[str, Any]:
+    declared = METHODS[method_type]
+    readers = {name: (name, setting.read) for name, setting in declared.items()}
+    settings = {name: setting.default for name, setting in declared.items()}
+    for config in list_blocks(block.body, "config"):
+        settings |= decode(readers, config.body, report)
+    for name, setting in declared.items():
+        if setting.is_required and not settings[name]:
+            raise HCLError(block.position, f'auth method "{method_type}" needs "{name}" in its config block')
+    if method_type == "aws" and settings["type"] not in ("iam", "ec2"):
+        raise HCLError(block.position, 'the "type" of auth method "aws" must be "iam" or "ec2"')
+    if method_type == "cert" and bool(settings["client_cert"]) != bool(settings["client_key"]):
+        raise HCLError(block.position, "client_cert and client_key must be specified together")
+    return settings
+
+
+def _decode_sink(block: Block, report: Report, environ: Mapping[str, str]) -> SinkConfig:
+    fields = decode_fields(SinkConfig, block.body, report, ("config",))
+    fields["type"] = read_type(block, fields, "sink")
+    file_fields: dict[str, Any] = {}
+    for config in list_blocks(block.body, "config"):
+        file_fields |= decode_fields(SinkFile, config.body, report)
+    sink = SinkConfig(**fields, file=SinkFile(**file_fields), place=report.place(block.position))
+    if sink.aad_env_var:
+        sink = replace(sink, aad=environ.get(sink.aad_env_var, ""))
+        if not sink.aad:
+            report.warn(f"aad_env_var names {sink.aad_env_var}, which is not set", block.position)
+    checks = (
+        (sink.type == "file", f'unknown sink type "{sink.type}"; use "file"'),
+        (sink.file.path, 'a file sink needs "path" in its config block'),
+        (sink.dh_type in ("", "curve25519"), 'dh_type must be "curve25519"'),
+        (bool(sink.dh_type) == bool(sink.dh_path), "dh_type and dh_path must be specified together"),
+        (sink.dh_type or not (sink.aad or sink.derive_key), "aad and derive_key need dh_type"),
+    )
+    for is_valid, reason in checks:
+        if not is_valid:
+            raise HCLError(block.position, reason)
+    return sink

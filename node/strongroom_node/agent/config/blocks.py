@@ -1,0 +1,54 @@
+"""Lookup and decoding of blocks, shared by the decoders of this package."""
+
+from collections.abc import Collection
+from typing import Any
+
+from strongroom_node.config.decode import Readers, decode, readers_of, stanzas
+from strongroom_node.config.hints import hint_for
+from strongroom_node.config.report import Report
+from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue
+
+
+def drop_items(body: ObjectValue, names: Collection[str] = ()) -> ObjectValue:
+    """Return a block without the named items and without nulls, which generated JSON uses for unset values."""
+    items = tuple(
+        item
+        for item in body.items
+        if item.name.lower() not in names and not (isinstance(item.value, Literal) and item.value.kind is Kind.NULL)
+    )
+    return ObjectValue(items, body.at, body.source, body.is_json)
+
+
+def list_blocks(parent: ObjectValue, name: str, labels: int = 0) -> list[Block]:
+    """List the blocks called `name`. Raises HCLError."""
+    return [block._replace(body=drop_items(block.body)) for block in stanzas(drop_items(parent), name, labels)]
+
+
+def find_block(parent: ObjectValue, name: str, labels: int = 0) -> Block | None:
+    """Return the only block called `name`, or None. Raises HCLError if there are several."""
+    blocks = list_blocks(parent, name, labels)
+    if len(blocks) > 1:
+        raise HCLError(blocks[1].position, f'only one "{name}" block is allowed')
+    return blocks[0] if blocks else None
+
+
+def decode_fields(kind: type[Any], body: ObjectValue, report: Report, inner: Collection[str] = ()) -> dict[str, Any]:
+    """Decode the settings that the dataclass `kind` declares. An unknown key causes a warning."""
+    return decode(readers_of(kind), body, report, inner)
+
+
+def decode_strictly(readers: Readers, body: ObjectValue, report: Report, inner: Collection[str] = ()) -> dict[str, Any]:
+    """Decode a block in which Vault rejects unknown keys. Raises HCLError."""
+    known = {*readers, *inner}
+    for item in body.items:
+        if item.name.lower() not in known:
+            raise HCLError(item.position, f'unknown field "{item.name}"', hint_for(item, known))
+    return decode(readers, body, report, inner)
+
+
+def read_type(block: Block, fields: dict[str, Any], name: str) -> str:
+    """Return a block's type, from its `type` setting or its label. Raises HCLError if it has neither."""
+    block_type: str = fields.get("type") or (block.labels[0] if block.labels else "")
+    if not block_type:
+        raise HCLError(block.position, f"{name} type must be specified")
+    return block_type.lower()

@@ -1,0 +1,150 @@
+"""Loading of an `AgentConfig`: decode each file, merge the files in order, apply the environment, then validate."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final
+
+from strongroom_node.agent.config import connections, templates
+from strongroom_node.agent.config.auto_auth import decode_auto_auth
+from strongroom_node.agent.config.blocks import decode_fields, drop_items, find_block, list_blocks
+from strongroom_node.agent.config.schema import AgentConfig, APIProxyConfig, Program
+from strongroom_node.agent.config.validate import find_errors
+from strongroom_node.agent.config.values import parse_subsystems
+from strongroom_node.config.report import ConfigInvalid, Notice, Place, Report
+from strongroom_node.config.sources import Source, read_sources, variable
+from strongroom_node.config.telemetry import decode_telemetry
+from strongroom_node.hcl import Block, HCLError, ObjectValue
+
+_Decoder = Callable[[Block, Report], Any]
+
+_REPEATED: Final[Mapping[str, tuple[str, int, _Decoder]]] = {
+    "template": ("templates", 0, templates.decode_template),
+    "env_template": ("env_templates", 1, templates.decode_env_template),
+    "listener": ("listeners", 1, connections.decode_agent_listener),
+}
+"""Blocks that accumulate across files, with their field, number of labels and decoder."""
+_AGENT_ONLY: Final = frozenset({"template", "env_template", "template_config", "exec"})
+_WITHOUT_EFFECT: Final = frozenset({"disable_mlock", "default_max_request_duration", "cluster_name"})
+"""Settings that Vault's agent shares with its server and does not use."""
+
+
+@dataclass(frozen=True, slots=True)
+class LoadedConfig:
+    """A configuration with its warnings and errors. With errors, `config` holds only the valid blocks."""
+
+    config: AgentConfig
+    notices: tuple[Notice, ...]
+    errors: tuple[str, ...]
+
+
+def load_config(paths: Sequence[str], environ: Mapping[str, str], program: Program = "agent") -> LoadedConfig:
+    """Load files and directories. Every invalid block is reported, so that one run shows all errors."""
+    merger = _Merger(program, environ)
+    for path in paths:
+        try:
+            sources = read_sources([path], {})
+        except ConfigInvalid as error:
+            merger.errors.append(str(error))
+            continue
+        for source in sources:
+            merger.add_source(source)
+    return merger.finish()
+
+
+class _Merger:
+    """Merges files. `template`, `env_template` and `listener` accumulate; any other block replaces the earlier one."""
+
+    def __init__(self, program: Program, environ: Mapping[str, str]) -> None:
+        self._program = program
+        self._environ = environ
+        self._fields: dict[str, Any] = {}
+        self._places: dict[str, Place] = {}
+        self._notices: list[Notice] = []
+        self.errors: list[str] = []
+        self._single: dict[str, _Decoder] = {
+            "vault": connections.decode_vault,
+            "auto_auth": partial(decode_auto_auth, environ=environ),
+            "cache": connections.decode_cache,
+            "api_proxy": connections.decode_api_proxy,
+            "template_config": templates.decode_template_settings,
+            "exec": templates.decode_exec,
+            "telemetry": lambda block, report: decode_telemetry(block.body, report),
+        }
+
+    def add_source(self, source: Source) -> None:
+        report = Report(source.name)
+        ignored = _WITHOUT_EFFECT | _AGENT_ONLY if self._program == "proxy" else _WITHOUT_EFFECT
+        for item in source.tree.items:
+            if item.name.lower() in ignored:
+                report.warn(f"{item.name} has no effect in the {self._program}", item.position)
+        tree = drop_items(source.tree, ignored)
+        with self._collect_errors(report):
+            self._fields |= decode_fields(AgentConfig, tree, report, (*self._single, *_REPEATED))
+        for name in self._single:
+            with self._collect_errors(report):
+                self._add_single(name, tree, report)
+        for name in _REPEATED:
+            with self._collect_errors(report):
+                self._add_repeated(name, tree, report)
+        self._notices += report.notices
+
+    def _add_single(self, name: str, tree: ObjectValue, report: Report) -> None:
+        block = find_block(tree, name)
+        if block is None:
+            return
+        value = self._single[name](block, report)
+        if name in self._fields and self._fields[name] != value:
+            report.warn(f"{name} replaces the whole block at {self._places[name]}", block.position)
+        self._fields[name] = value
+        self._places[name] = report.place(block.position)
+
+    def _add_repeated(self, name: str, tree: ObjectValue, report: Report) -> None:
+        field_name, labels, decode_block = _REPEATED[name]
+        for block in list_blocks(tree, name, labels):
+            self._places.setdefault(name, report.place(block.position))
+            with self._collect_errors(report):
+                self._fields[field_name] = (*self._fields.get(field_name, ()), decode_block(block, report))
+
+    @contextmanager
+    def _collect_errors(self, report: Report) -> Iterator[None]:
+        try:
+            yield
+        except HCLError as error:
+            self.errors.append(str(report.invalid(error)))
+
+    def finish(self) -> LoadedConfig:
+        self._apply_environment()
+        config = self._move_cache_settings(AgentConfig(program=self._program, **self._fields))
+        # After a block failed to decode, the rules would wrongly report it as missing.
+        errors = self.errors or find_errors(config, self._places)
+        return LoadedConfig(config, tuple(self._notices), tuple(errors))
+
+    def _apply_environment(self) -> None:
+        for name in ("disable_idle_connections", "disable_keep_alives"):
+            assignment = variable(self._environ, f"{self._program}_{name}".upper())
+            if assignment is not None:
+                try:
+                    self._fields[name] = parse_subsystems(assignment[1].split(","))
+                except ValueError as error:
+                    self.errors.append(f"{assignment[0]}: {error}")
+
+    def _move_cache_settings(self, config: AgentConfig) -> AgentConfig:
+        """Move the proxy settings that older configurations have in `cache` to `api_proxy`."""
+        if config.cache is None:
+            return config
+        defaults = APIProxyConfig()
+        moved = {
+            name: getattr(config.cache, name)
+            for name in ("use_auto_auth_token", "enforce_consistency", "when_inconsistent")
+            if getattr(config.cache, name) != getattr(defaults, name)
+        }
+        if not moved:
+            return config
+        api_proxy = config.api_proxy or defaults
+        for name in moved:
+            if getattr(api_proxy, name) != getattr(defaults, name):
+                self.errors.append(f"{self._places['cache']}: {name} is set in both cache and api_proxy")
+        self._places.setdefault("api_proxy", self._places["cache"])
+        return replace(config, api_proxy=replace(api_proxy, **moved))

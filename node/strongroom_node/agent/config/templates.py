@@ -1,0 +1,128 @@
+"""Decoding of `template`, `env_template`, `template_config` and `exec`."""
+
+from dataclasses import replace
+from typing import Any, Final
+
+from strongroom_node.agent.config import values as agent_values
+from strongroom_node.agent.config.blocks import decode_fields, decode_strictly, list_blocks
+from strongroom_node.agent.config.schema import (
+    CommandConfig,
+    CommandEnvironment,
+    ExecConfig,
+    TemplateConfig,
+    TemplateSettings,
+    Wait,
+)
+from strongroom_node.config import values
+from strongroom_node.config.decode import readers_of
+from strongroom_node.config.report import Report
+from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue, Position
+
+_TEMPLATE: Final = {
+    **readers_of(TemplateConfig),
+    "command": ("command", agent_values.command),
+    "command_timeout": ("timeout", values.duration),
+}
+_FILE_ONLY: Final = frozenset(
+    {
+        "backup", "command", "command_timeout", "create_dest_dirs", "destination", "exec", "gid", "group", "perms",
+        "sandbox_path", "uid", "user", "wait",
+    }
+)  # fmt: skip
+_WAIT: Final = {
+    "min": ("min", values.duration),
+    "max": ("max", values.duration),
+    "enabled": ("enabled", values.boolean),
+}
+_WAIT_MAX_FACTOR: Final = 4
+"""Without `max`, consul-template waits for up to four times `min`."""
+_COMMAND_IGNORED: Final = ("enabled", "kill_signal", "kill_timeout", "reload_signal")
+"""consul-template's settings for a supervised process, which its schema also allows for a template's command."""
+
+
+def decode_template(block: Block, report: Report) -> TemplateConfig:
+    """Decode a `template` block. Raises HCLError."""
+    fields = decode_strictly(_TEMPLATE, block.body, report, ("exec", "wait"))
+    command = CommandConfig(**{name: fields.pop(name) for name in ("command", "timeout") if name in fields})
+    for exec_block in list_blocks(block.body, "exec"):
+        command = _decode_command(exec_block, command, report)
+    template = _build_template(block, fields, report, "template")
+    if not template.destination:
+        raise HCLError(block.position, 'template needs a "destination"')
+    return replace(template, wait=_decode_wait(block.body, report), command=command if command.command else None)
+
+
+def decode_env_template(block: Block, report: Report) -> TemplateConfig:
+    """Decode an `env_template` block. Raises HCLError."""
+    if len(block.labels) != 1 or not block.labels[0] or any(char in block.labels[0] for char in "=\0"):
+        raise HCLError(block.position, 'env_template needs one variable name, as in env_template "DB_PASSWORD" { }')
+    for item in block.body.items:
+        if item.name.lower() in _FILE_ONLY:
+            raise HCLError(item.position, f'"{item.name}" is not allowed in env_template')
+    fields = decode_strictly(_TEMPLATE, block.body, report)
+    return _build_template(block, {**fields, "variable": block.labels[0]}, report, "env_template")
+
+
+def _build_template(block: Block, fields: dict[str, Any], report: Report, name: str) -> TemplateConfig:
+    template = TemplateConfig(**fields, place=report.place(block.position))
+    if template.source and template.contents:
+        raise HCLError(block.position, f'{name} cannot have both "source" and "contents"')
+    if template.source:
+        return replace(template, contents=None)
+    if not template.contents:
+        raise HCLError(block.position, f'{name} needs "source" or "contents"')
+    literal = block.body.find("contents")
+    position = block.position if literal is None else literal.position
+    is_heredoc = isinstance(literal, Literal) and literal.kind is Kind.HEREDOC
+    first_line = Position(position.line + 1, 1) if is_heredoc else position
+    return replace(template, contents_place=report.place(first_line), is_heredoc=is_heredoc)
+
+
+def _decode_command(block: Block, base: CommandConfig, report: Report) -> CommandConfig:
+    fields = decode_strictly(readers_of(CommandConfig), block.body, report, ("env", *_COMMAND_IGNORED))
+    for item in block.body.items:
+        if item.name.lower() in _COMMAND_IGNORED:
+            report.warn(f"{item.name} has no effect on a template's command", item.position)
+    for env in list_blocks(block.body, "env"):
+        fields["env"] = CommandEnvironment(**decode_strictly(readers_of(CommandEnvironment), env.body, report))
+    return replace(base, **fields)
+
+
+def _decode_wait(body: ObjectValue, report: Report) -> Wait | None:
+    """Decode `wait { min max }` or `wait = "min:max"`."""
+    value = body.find("wait")
+    if value is None:
+        return None
+    fields: dict[str, Any] = {}
+    if isinstance(value, Literal):
+        for name, text in zip(("min", "max"), value.text.split(":", 1), strict=False):
+            fields[name] = values.duration("wait", Literal(Kind.STRING, text, text.strip(), value.position))
+    else:
+        for block in list_blocks(body, "wait"):
+            fields = decode_strictly(_WAIT, block.body, report)
+    if not fields.get("enabled", True) or not fields.get("min"):
+        return None
+    wait = Wait(fields["min"], fields.get("max") or fields["min"] * _WAIT_MAX_FACTOR)
+    if wait.max < wait.min:
+        raise HCLError(value.position, "wait: min cannot be greater than max")
+    return wait
+
+
+def decode_template_settings(block: Block, report: Report) -> TemplateSettings:
+    """Decode the `template_config` block. As in Vault, an interval of 0 selects the default. Raises HCLError."""
+    fields = decode_fields(TemplateSettings, block.body, report)
+    if not fields.get("static_secret_render_interval"):
+        fields.pop("static_secret_render_interval", None)
+    if fields.get("max_connections_per_host", 0) < 0:
+        raise HCLError(block.position, "max_connections_per_host cannot be negative")
+    return TemplateSettings(**fields)
+
+
+def decode_exec(block: Block, report: Report) -> ExecConfig:
+    """Decode the top-level `exec` block. Raises HCLError."""
+    config = ExecConfig(**decode_strictly(readers_of(ExecConfig), block.body, report))
+    if not config.command:
+        raise HCLError(block.position, 'exec needs a non-empty "command"')
+    if config.restart_on_secret_changes not in ("", "always", "never"):
+        raise HCLError(block.position, 'restart_on_secret_changes must be "always" or "never"')
+    return config

@@ -1,0 +1,76 @@
+"""Rules that involve several blocks, checked after all files are merged."""
+
+import os
+from collections.abc import Iterator, Mapping
+
+from strongroom_node.agent.config.schema import AgentConfig
+from strongroom_node.config.report import Place
+
+
+def find_errors(config: AgentConfig, places: Mapping[str, Place]) -> list[str]:
+    """Return a message for each broken rule. `places` has the location of each top-level block."""
+    rules = (*_list_proxy_rules(config), *_list_auth_rules(config), *_list_exec_rules(config))
+    errors = [
+        f"{places[block]}: {reason}" if block in places else reason for is_broken, block, reason in rules if is_broken
+    ]
+    return errors + list(_find_duplicates(config))
+
+
+def _list_proxy_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
+    has_templates = config.templates or config.env_templates
+    yield (
+        config.cache and not config.listeners and not has_templates,
+        "cache",
+        "cache needs at least one listener" + (" or template" if config.program == "agent" else ""),
+    )
+    yield config.api_proxy and not config.listeners, "api_proxy", "api_proxy needs at least one listener"
+    if uses_auto_auth_token(config):
+        yield not config.auto_auth, "api_proxy", "use_auto_auth_token needs an auto_auth block"
+        yield (
+            config.auto_auth and config.auto_auth.method.wrap_ttl,
+            "api_proxy",
+            "use_auto_auth_token cannot be combined with wrap_ttl on the auth method",
+        )
+    if config.cache and config.cache.cache_static_secrets:
+        yield not config.auto_auth, "cache", "cache_static_secrets needs an auto_auth block"
+
+
+def _list_auth_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
+    has_templates = config.templates or config.env_templates
+    if config.auto_auth is None:
+        yield not config.cache and not config.listeners, "", "no auto_auth, cache, or listener block found in config"
+        yield has_templates, "template" if config.templates else "env_template", "templates need an auto_auth block"
+        return
+    caches_static_secrets = config.cache and config.cache.cache_static_secrets
+    yield (
+        not (config.auto_auth.sinks or has_templates or uses_auto_auth_token(config) or caches_static_secrets),
+        "auto_auth",
+        "auto_auth requires at least one sink or at least one template or api_proxy.use_auto_auth_token=true",
+    )
+    yield (
+        has_templates and config.auto_auth.method.wrap_ttl,
+        "auto_auth",
+        "templates cannot use a wrapped token; set wrap_ttl on the sink instead of the method",
+    )
+
+
+def _list_exec_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
+    yield config.env_templates and not config.exec, "env_template", "env_template needs a top-level exec block"
+    yield config.exec and not config.env_templates, "exec", "exec needs at least one env_template"
+    yield config.env_templates and config.templates, "template", "template cannot be combined with env_template"
+    yield config.env_templates and config.api_proxy, "api_proxy", "api_proxy cannot be combined with env_template"
+
+
+def uses_auto_auth_token(config: AgentConfig) -> bool:
+    """Return whether the proxy adds the agent's token to requests."""
+    return config.api_proxy is not None and config.api_proxy.use_auto_auth_token != "never"
+
+
+def _find_duplicates(config: AgentConfig) -> Iterator[str]:
+    """Report templates that share a variable or a destination: each would overwrite the other's output."""
+    first_places: dict[str, Place] = {}
+    for template in (*config.templates, *config.env_templates):
+        name = template.variable or os.path.normpath(template.destination)
+        if name in first_places:
+            yield f'{template.place}: "{name}" is already rendered by the template at {first_places[name]}'
+        first_places.setdefault(name, template.place)

@@ -1,0 +1,107 @@
+"""Readers for the value types that only the agent's configuration has. See `strongroom_node.config.values`."""
+
+import signal
+from collections.abc import Iterable
+from typing import Final, Literal, TypeAlias
+
+from strongroom_node import hcl
+from strongroom_node.config import values
+from strongroom_node.hcl import HCLError, ListValue, Value
+
+TokenUse: TypeAlias = Literal["never", "if_missing", "force"]
+"""When the proxy adds the auto-auth token to a request."""
+
+_SUBSYSTEMS: Final = {
+    "auto-auth": "auto-auth",
+    "caching": "proxying",
+    "proxying": "proxying",
+    "templating": "templating",
+}
+_PERMISSION_BITS: Final = 0o777
+
+
+def file_mode(name: str, value: Value) -> int:
+    """Read a file mode: an octal string, or a number such as `0644` in HCL and `420` in JSON.
+
+    Vault reads `644` as decimal and creates a file with mode 0204. A decimal number above 511 is no permission, so
+    its digits are read as octal here.
+    """
+    if isinstance(value, hcl.Literal) and value.kind is hcl.Kind.NUMBER:
+        number = values.whole(name, value)
+        if 0 <= number <= _PERMISSION_BITS:
+            return number
+    mode = values.octal(name, value)
+    if mode > 0o7777:
+        raise HCLError(value.position, f"{name} must be an octal file mode")
+    return mode
+
+
+def fraction(name: str, value: Value) -> float:
+    """Read a number above 0 and up to 1."""
+    try:
+        number = float(values.text(name, value))
+    except ValueError:
+        number = 0.0
+    if not 0 < number <= 1:
+        raise HCLError(value.position, f"{name} must be a number above 0 and up to 1")
+    return number
+
+
+def arguments(name: str, value: Value) -> tuple[str, ...]:
+    """Read a program and its arguments. A string is a list of one."""
+    words = values.texts(name, value) if isinstance(value, ListValue) else (values.text(name, value),)
+    if any("\0" in word for word in words):
+        raise HCLError(value.position, f"{name} must not contain a NUL character")
+    return words if any(word.strip() for word in words) else ()
+
+
+def command(name: str, value: Value) -> tuple[str, ...]:
+    """Read a template's command. As in Vault, a single string that contains whitespace is run by `sh -c`."""
+    words = arguments(name, value)
+    if len(words) == 1 and len(words[0].split()) > 1:
+        return ("sh", "-c", words[0])
+    return words
+
+
+def assignments(name: str, value: Value) -> tuple[str, ...]:
+    """Read a list of `NAME=value` strings."""
+    pairs = arguments(name, value)
+    if not all(pair.find("=") > 0 for pair in pairs):
+        raise HCLError(value.position, f"{name} must be a list of NAME=value strings")
+    return pairs
+
+
+def signal_name(name: str, value: Value) -> signal.Signals:
+    """Read a signal name such as `SIGTERM`."""
+    try:
+        return signal.Signals[values.text(name, value).upper()]
+    except KeyError:
+        raise HCLError(value.position, f'{name} must be a signal name such as "SIGTERM"') from None
+
+
+def token_use(name: str, value: Value) -> TokenUse:
+    """Read `use_auto_auth_token`: a boolean or `force`."""
+    if isinstance(value, hcl.Literal) and value.text.lower() == "force":
+        return "force"
+    try:
+        return "if_missing" if values.boolean(name, value) else "never"
+    except HCLError:
+        raise HCLError(value.position, f'{name} must be true, false or "force"') from None
+
+
+def subsystems(name: str, value: Value) -> frozenset[str]:
+    """Read a list of the agent's subsystems."""
+    words = values.texts(name, value)
+    try:
+        return parse_subsystems(words)
+    except ValueError as error:
+        raise HCLError(value.position, f"{name}: {error}") from None
+
+
+def parse_subsystems(words: Iterable[str]) -> frozenset[str]:
+    """Normalize subsystem names: `caching` is another name for `proxying`. Raises ValueError for an unknown name."""
+    names = [word.strip().lower() for word in words if word.strip()]
+    for name in names:
+        if name not in _SUBSYSTEMS:
+            raise ValueError(f'unknown value "{name}"; use {", ".join(_SUBSYSTEMS)}')
+    return frozenset(_SUBSYSTEMS[name] for name in names)

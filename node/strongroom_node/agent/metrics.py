@@ -1,0 +1,57 @@
+"""The metrics of the agent and the proxy. `auth.*` and `authenticated` are Vault's; the others are ours."""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from strongroom_node.agent.config.schema import Program
+from strongroom_node.telemetry.exposition import Family, Point
+from strongroom_node.telemetry.series import Counter, Labels
+
+COUNTERS: Final[Mapping[str, str]] = {
+    "auth.success": "Successful logins.",
+    "auth.failure": "Failed logins.",
+    "sink.failure": "Failed attempts to write a sink.",
+    "template.rendered": "Times that a template's output changed and was delivered.",
+    "template.failure": "Failed attempts to evaluate or write a template.",
+    "command.failure": "Template commands that failed or timed out.",
+    "exec.restart": "Restarts of the child process after a secret changed.",
+}
+GAUGES: Final[Mapping[str, str]] = {
+    "authenticated": "1 while the agent has a valid token.",
+    "template.stale": "1 while a template's destination may be out of date because of an error.",
+}
+
+
+class AgentMetrics:
+    """Counters and gauges by name. Labels hold only names from the configuration, never a path from a secret."""
+
+    def __init__(self, program: Program = "agent", prefix: str = "vault") -> None:
+        self._prefix = f"{prefix}.{program}."
+        self._counters = {name: Counter() for name in COUNTERS}
+        self._gauges: dict[str, dict[Labels, float]] = {name: {} for name in GAUGES}
+
+    def increment(self, name: str) -> None:
+        """Add 1 to a counter of `COUNTERS`."""
+        self._counters[name].add()
+
+    def set_gauge(self, name: str, value: float, **labels: str) -> None:
+        """Set a gauge of `GAUGES`."""
+        self._gauges[name][tuple(labels.items())] = value
+
+    def remove_gauge(self, name: str, **labels: str) -> None:
+        """Stop reporting one series of a gauge."""
+        self._gauges[name].pop(tuple(labels.items()), None)
+
+    def tick(self) -> None:
+        """Close the interval that the JSON format reports. Call it every `series.INTERVAL_SECONDS`."""
+        for counter in self._counters.values():
+            counter.tick()
+
+    def collect(self) -> Iterator[Family]:
+        """Yield every metric, for `exposition.prometheus_text` or `exposition.json_summary`."""
+        for name, counter in self._counters.items():
+            point = Point(value=counter.value, interval=counter.interval)
+            yield Family(self._prefix + name, "counter", COUNTERS[name], [point])
+        for name, series in self._gauges.items():
+            points = [Point(labels, value) for labels, value in series.items()]
+            yield Family(self._prefix + name, "gauge", GAUGES[name], points)

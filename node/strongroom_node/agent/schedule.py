@@ -1,0 +1,95 @@
+"""When to fetch a dependency again, and when to write a changed file. No I/O.
+
+Times are in seconds. `jitter` is a random number from 0 to 1, which spreads the requests of a fleet.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final, Literal
+
+from strongroom_client.response import ResponseEnvelope
+from strongroom_node.agent.config.schema import TemplateSettings, Wait
+
+DEFAULT_WAIT: Final = Wait(0.1, 0.5)
+"""Secrets that change together reach their files together, and a stream of changes cannot hold a file back."""
+DELAY_SECONDS_MIN: Final = 0.25
+"""Keeps a secret with a TTL near zero from being fetched in a tight loop."""
+CERTIFICATE_THRESHOLD: Final = 0.9
+_POLL_THRESHOLD: Final = 0.9
+_SPREAD: Final = 0.05
+_FRACTION_MAX: Final = 0.99
+_ROTATION_MARGIN_SECONDS: Final = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Refresh:
+    """When to fetch a secret again.
+
+    - `poll`: after `delay`, unless a watch reports changes.
+    - `expire`: after `delay`, because the value stops being valid.
+    - `renew`: when its lease can no longer be renewed.
+    """
+
+    kind: Literal["poll", "expire", "renew"]
+    delay: float
+
+
+def plan_refresh(secret: ResponseEnvelope, settings: TemplateSettings, unix_time: float, jitter: float) -> Refresh:
+    """Decide when to fetch a secret again, given the response that returned it."""
+    threshold = settings.lease_renewal_threshold
+    data = secret.data or {}
+    if secret.lease_id and secret.lease_duration > 0:
+        return Refresh("renew" if secret.renewable else "expire", _scale(secret.lease_duration, threshold, jitter))
+    if token_ttl := _get_seconds(secret.auth or {}, "lease_duration"):
+        return Refresh("expire", _scale(token_ttl, threshold, jitter))
+    if "certificate" in data and (expiration := _get_seconds(data, "expiration")) > unix_time:
+        return Refresh("expire", _scale(expiration - unix_time, threshold, jitter))
+    if ("rotation_period" in data or "rotation_schedule" in data) and _is_number(data.get("ttl")):
+        return Refresh("expire", _get_seconds(data, "ttl") + _ROTATION_MARGIN_SECONDS)
+    if "secret_id" in data and (secret_id_ttl := _get_seconds(data, "secret_id_ttl")):
+        return Refresh("expire", secret_id_ttl + _ROTATION_MARGIN_SECONDS)
+    # KV version 1 reports a secret's `ttl` field as a lease duration without a lease.
+    interval = settings.static_secret_render_interval
+    return Refresh("poll", compute_poll_delay(min(interval, secret.lease_duration or interval), jitter))
+
+
+def compute_poll_delay(interval: float, jitter: float) -> float:
+    """Return 0.85 to 0.95 of the polling interval."""
+    return _scale(interval, _POLL_THRESHOLD, jitter)
+
+
+def compute_certificate_renewal(valid_from: float, not_after: float, jitter: float) -> float:
+    """Return the Unix time at which to replace a certificate: at 0.85 to 0.95 of its lifetime."""
+    return valid_from + _scale(not_after - valid_from, CERTIFICATE_THRESHOLD, jitter)
+
+
+def _scale(seconds: float, threshold: float, jitter: float) -> float:
+    fraction = min(threshold + _SPREAD * (2 * jitter - 1), _FRACTION_MAX)
+    return max(seconds * fraction, DELAY_SECONDS_MIN)
+
+
+def _is_number(value: object) -> bool:
+    return isinstance(value, int | float) and not isinstance(value, bool)
+
+
+def _get_seconds(data: Mapping[str, Any], name: str) -> float:
+    """Return a field that holds seconds, or 0. A KV secret may use the same name for anything."""
+    value = data.get(name)
+    return float(min(max(value, 0), 2**53)) if value is not None and _is_number(value) else 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Burst:
+    """A run of changes that has not been acted on: the times of its first and its latest change."""
+
+    first: float
+    latest: float
+
+    def compute_deadline(self, wait: Wait) -> float:
+        """Return when to act: after `wait.min` without a change, but at most `wait.max` after the first."""
+        return min(self.latest + wait.min, self.first + wait.max)
+
+
+def extend_burst(burst: Burst | None, now: float) -> Burst:
+    """Record a change."""
+    return Burst(now if burst is None else burst.first, now)

@@ -1,0 +1,138 @@
+"""Loading of agent and proxy configurations. Nothing here starts an agent."""
+
+import json
+import signal
+
+import pytest
+from support.agent_configs import AUTH, EXEC, INVALID, LISTENER, TEMPLATE, VARIABLE, with_sink, with_template
+
+from strongroom_node.agent.config.load import load_config
+from strongroom_node.agent.config.schema import Wait
+
+
+@pytest.fixture
+def load(tmp_path):
+    def load(*texts, environ=None, program="agent", suffix="hcl"):
+        for number, text in enumerate(texts):
+            (tmp_path / f"{number}.{suffix}").write_text(text)
+        return load_config([str(tmp_path)], environ or {}, program)
+
+    return load
+
+
+@pytest.mark.parametrize(("text", "reason"), INVALID.values(), ids=INVALID)
+def test_an_invalid_configuration_is_rejected_with_its_location(load, text, reason):
+    (error,) = load(text).errors
+    assert reason in error
+    assert "0.hcl:" in error or not text
+
+
+@pytest.mark.parametrize("method", ["oidc", "gcp", "azure", "kerberos"])
+def test_an_unsupported_method_is_rejected_by_name(load, method):
+    (error,) = load(f'auto_auth {{ method "{method}" {{}} }}').errors
+    assert f'"{method}"' in error
+
+
+def test_every_invalid_block_is_reported(load):
+    errors = load(AUTH + "template {}\ntemplate {}\n", "vault { tls_skip_verify = 3 }").errors
+    assert [error.rpartition("/")[2].split(": ")[0] for error in errors] == ["0.hcl:5:1", "0.hcl:6:1", "1.hcl:1:27"]
+
+
+def test_a_missing_file_is_an_error(tmp_path):
+    assert load_config([str(tmp_path / "a.hcl")], {}).errors == (f"{tmp_path}/a.hcl: No such file or directory",)
+
+
+def test_the_json_of_the_kubernetes_injector(load):
+    document = {
+        "auto_auth": {
+            "method": {"type": "kubernetes", "mount_path": "auth/k8s/", "config": {"role": "app"}},
+            "sink": [{"type": "file", "config": {"path": "/home/vault/.vault-token", "mode": 384}}],
+        },
+        "exit_after_auth": True,
+        "pid_file": "/home/vault/.pid",
+        "vault": {"address": "https://vault.invalid:8200"},
+        "template": [{"destination": "/vault/secrets/a", "contents": "a", "perms": "0440", "command": None}],
+        "template_config": {"exit_on_retry_failure": True},
+        "listener": [{"type": "tcp", "address": "127.0.0.1:8100", "tls_disable": True, "agent_api": {"enable_quit": True}}],
+        "cache": {"use_auto_auth_token": "force", "persist": {"type": "kubernetes", "path": "/vault/agent-cache"}},
+    }  # fmt: skip
+    loaded = load(json.dumps(document), suffix="json")
+    assert (loaded.errors, loaded.notices) == ((), ())
+    config = loaded.config
+    assert (config.auto_auth.method.mount_path, config.auto_auth.method.settings["role"]) == ("auth/k8s", "app")
+    assert (config.auto_auth.sinks[0].file.mode, config.templates[0].perms) == (0o600, 0o440)
+    assert (config.api_proxy.use_auto_auth_token, config.listeners[0].enable_quit) == ("force", True)
+    assert config.cache.persist.path == "/vault/agent-cache"
+
+
+def test_the_json_notations_of_the_manual(load):
+    sink = {"type": "file", "config": {"path": "a"}}
+    method = [{"type": "token_file", "config": {"token_file_path": "t"}}]
+    loaded = load(json.dumps({"auto_auth": {"method": method, "sinks": [{"sink": sink}, sink]}}), suffix="json")
+    assert (loaded.errors, len(loaded.config.auto_auth.sinks)) == ((), 2)
+
+
+def test_templates_accumulate_and_other_blocks_are_replaced(load):
+    loaded = load(
+        AUTH + TEMPLATE + 'vault {\n address = "a"\n ca_cert = "ca"\n}',
+        TEMPLATE.replace("out", "two") + 'vault { address = "b" }',
+    )
+    assert [template.destination for template in loaded.config.templates] == ["out", "two"]
+    assert (loaded.config.vault.address, loaded.config.vault.ca_cert) == ("b", "")
+    assert "replaces the whole block" in str(*loaded.notices)
+
+
+@pytest.mark.parametrize(("written", "retries"), [(0, 12), (-1, 0), (3, 3)])
+def test_num_retries(load, written, retries):
+    assert load(f"{AUTH}vault {{ retry {{ num_retries = {written} }} }}").config.vault.retries_max == retries
+
+
+@pytest.mark.parametrize("mode", ["0600", '"0600"', '"600"', "384", "600"])
+def test_notations_of_a_file_mode(load, mode):
+    config = load(with_sink(f'config = {{\n path = "a"\n mode = {mode}\n}}')).config
+    assert config.auto_auth.sinks[0].file.mode == 0o600
+
+
+@pytest.mark.parametrize(
+    ("settings", "command", "timeout"),
+    [
+        ('command = "reload"', ("reload",), 30),
+        ('command = "kill -HUP $(cat pid)"\n command_timeout = "5s"', ("sh", "-c", "kill -HUP $(cat pid)"), 5),
+        ('exec {\n command = ["a", "b c"]\n timeout = "1m"\n}', ("a", "b c"), 60),
+    ],
+)
+def test_notations_of_a_command(load, settings, command, timeout):
+    (template,) = load(with_template(f'contents = "a"\n {settings}')).config.templates
+    assert (template.command.command, template.command.timeout) == (command, timeout)
+
+
+@pytest.mark.parametrize("wait", ['wait = "2s:8s"', 'wait = "2s"', 'wait {\n min = "2s"\n max = "8s"\n}'])
+def test_notations_of_wait(load, wait):
+    assert load(with_template(f'contents = "a"\n {wait}')).config.templates[0].wait == Wait(2, 8)
+
+
+def test_exec_defaults(load):
+    config = load(AUTH + EXEC + VARIABLE).config
+    assert (config.exec.restart_on_secret_changes, config.exec.restart_stop_signal) == ("always", signal.SIGTERM)
+    assert config.env_templates[0].variable == "A"
+
+
+def test_an_unknown_key_warns(load):
+    loaded = load(AUTH + 'pid_flie = "a"')
+    assert not loaded.errors
+    assert "pid_file" in str(*loaded.notices)
+
+
+def test_the_proxy_warns_about_templates_and_has_its_own_variables(load):
+    loaded = load(
+        LISTENER + "cache {}\n" + TEMPLATE, program="proxy", environ={"VAULT_PROXY_DISABLE_KEEP_ALIVES": "caching"}
+    )
+    assert (loaded.errors, loaded.config.templates, loaded.config.disable_keep_alives) == ((), (), {"proxying"})
+    assert "template has no effect in the proxy" in str(*loaded.notices)
+
+
+def test_no_secret_is_in_the_repr(load):
+    text = with_sink('dh_type = "curve25519"\n dh_path = "k"\n aad_env_var = "AAD"\n config = { path = "a" }')
+    config = load(text + TEMPLATE.replace('"a"', '"MARKED"'), environ={"AAD": "MARKED"}).config
+    assert config.auto_auth.sinks[0].aad == "MARKED"
+    assert "MARKED" not in repr(config)

@@ -1,0 +1,111 @@
+"""A file is replaced whole, with its owner and mode, or not at all."""
+
+import errno
+import os
+import stat
+from pathlib import Path
+
+import pytest
+
+from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_files, replace_file
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file to another user")
+
+
+def get_mode(path: Path) -> int:
+    return stat.S_IMODE(path.stat().st_mode)
+
+
+def test_a_new_file_gets_its_directories_and_the_default_mode(tmp_path):
+    path = tmp_path / "a" / "b" / "file"
+    assert replace_file(path, b"one", FileOptions())
+    assert (path.read_bytes(), get_mode(path)) == (b"one", 0o644)
+
+
+def test_directories_are_not_created_if_that_is_turned_off(tmp_path):
+    with pytest.raises(FileNotFoundError):
+        replace_file(tmp_path / "a" / "file", b"one", FileOptions(create_directories=False))
+    assert not list(tmp_path.iterdir())
+
+
+def test_an_existing_file_keeps_its_mode_unless_one_is_set(tmp_path):
+    path = tmp_path / "file"
+    replace_file(path, b"one", FileOptions(mode=0o600))
+    replace_file(path, b"two", FileOptions())
+    assert get_mode(path) == 0o600
+    assert replace_file(path, b"two", FileOptions(mode=0o440))
+    assert get_mode(path) == 0o440
+
+
+def test_an_unchanged_file_is_not_rewritten(tmp_path):
+    path = tmp_path / "file"
+    options = FileOptions(mode=0o640, user=str(os.geteuid()), backup=True)
+    replace_file(path, b"one", options)
+    inode = path.stat().st_ino
+    assert not replace_file(path, b"one", options)
+    assert path.stat().st_ino == inode
+    assert os.listdir(tmp_path) == ["file"]
+
+
+def test_the_backup_holds_the_previous_version_with_its_mode(tmp_path):
+    path = tmp_path / "file"
+    for contents in (b"one", b"two", b"three"):
+        replace_file(path, contents, FileOptions(mode=0o600, backup=True))
+    assert ((tmp_path / "file.bak").read_bytes(), get_mode(tmp_path / "file.bak")) == (b"two", 0o600)
+
+
+@needs_root
+def test_owner_and_mode_are_set_before_the_rename_and_kept_afterwards(tmp_path, monkeypatch):
+    path, seen, rename = tmp_path / "file", [], os.replace
+
+    def observe(source, target):
+        status = Path(source).stat()
+        seen.append((status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)))
+        rename(source, target)
+
+    monkeypatch.setattr(os, "replace", observe)
+    replace_file(path, b"one", FileOptions(mode=0o440, user="1234", group="4321"))
+    replace_file(path, b"two", FileOptions())
+    assert seen == [(1234, 4321, 0o440)] * 2
+
+
+@pytest.mark.parametrize(
+    ("call", "code"),
+    [("fsync", errno.ENOSPC), ("fchown", errno.EPERM), ("open", errno.EACCES), ("replace", errno.EBUSY)],
+)
+def test_a_failure_leaves_the_old_file_and_nothing_else(tmp_path, monkeypatch, call, code):
+    path = tmp_path / "file"
+    replace_file(path, b"old", FileOptions(mode=0o600))
+
+    def fail(*_):
+        raise OSError(code, os.strerror(code))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, call, fail)
+        with pytest.raises(OSError, match=os.strerror(code)):
+            replace_file(path, b"new", FileOptions(user=str(os.geteuid())))
+    assert (path.read_bytes(), get_mode(path), os.listdir(tmp_path)) == (b"old", 0o600, ["file"])
+
+
+@pytest.mark.parametrize("options", [FileOptions(user="no-such-user"), FileOptions(group="9" * 30)])
+def test_an_unknown_owner_is_an_error(tmp_path, options):
+    with pytest.raises(OSError, match="unknown"):
+        replace_file(tmp_path / "file", b"one", options)
+
+
+def test_only_a_regular_file_is_replaced(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    with pytest.raises(OSError, match="not a regular file"):
+        replace_file(tmp_path / "pipe", b"one", FileOptions())
+
+
+def test_the_longest_file_name_works(tmp_path):
+    assert replace_file(tmp_path / ("é" * 127), b"one", FileOptions())
+
+
+def test_only_the_temporary_files_of_the_destination_are_removed(tmp_path):
+    kept = [".file.swp", ".other.0123456789abcdef.tmp", "file"]
+    for name in (*kept, ".file.0123456789abcdef.tmp", ".file.bak.0123456789abcdef.tmp"):
+        (tmp_path / name).touch()
+    remove_temporary_files(tmp_path / "file")
+    assert sorted(os.listdir(tmp_path)) == kept

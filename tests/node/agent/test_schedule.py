@@ -1,0 +1,50 @@
+"""The refresh rule of each kind of dependency."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongroom_client.response import parse_envelope
+from strongroom_node.agent.config.schema import TemplateSettings, Wait
+from strongroom_node.agent.schedule import compute_certificate_renewal, extend_burst, plan_refresh
+
+NOW = 1_000_000.0
+
+
+@pytest.mark.parametrize(
+    ("body", "kind", "earliest", "latest"),
+    [
+        ({"data": {"data": {"a": 1}}}, "poll", 255, 285),
+        ({"data": {"a": 1}, "lease_duration": 2_764_800}, "poll", 255, 285),
+        ({"data": {"ttl": "100s"}, "lease_duration": 100}, "poll", 85, 95),
+        ({"data": {"certificate": "x", "expiration": "soon"}}, "poll", 255, 285),
+        ({"lease_id": "a/b", "lease_duration": 1000, "renewable": True}, "renew", 850, 950),
+        ({"lease_id": "a/b", "lease_duration": 1000}, "expire", 850, 950),
+        ({"auth": {"lease_duration": 1000}}, "expire", 850, 950),
+        ({"data": {"certificate": "x", "expiration": int(NOW) + 1000}}, "expire", 850, 950),
+        ({"data": {"rotation_period": 3600, "ttl": 40}}, "expire", 41, 41),
+        ({"data": {"rotation_schedule": "0 * * * *", "ttl": 0}}, "expire", 1, 1),
+        ({"data": {"secret_id": "x", "secret_id_ttl": 600}}, "expire", 601, 601),
+    ],
+)
+def test_refresh_rule(body, kind, earliest, latest):
+    plans = [plan_refresh(parse_envelope(body), TemplateSettings(), NOW, jitter) for jitter in (0, 1)]
+    assert [plan.kind for plan in plans] == [kind, kind]
+    assert [plan.delay for plan in plans] == pytest.approx([earliest, latest])
+
+
+@given(st.integers(1, 10**9), st.floats(0.001, 1), st.floats(0, 1))
+def test_a_lease_is_replaced_before_it_expires(ttl, threshold, jitter):
+    secret = parse_envelope({"lease_id": "a/b", "lease_duration": ttl})
+    assert 0 < plan_refresh(secret, TemplateSettings(lease_renewal_threshold=threshold), NOW, jitter).delay < ttl
+
+
+def test_a_certificate_is_replaced_at_nine_tenths_of_its_lifetime():
+    assert compute_certificate_renewal(NOW, NOW + 1000, 0.5) == NOW + 900
+
+
+def test_a_burst_waits_for_quiet_but_not_beyond_its_maximum():
+    burst = extend_burst(None, 10)
+    assert burst.compute_deadline(Wait(2, 5)) == 12
+    assert extend_burst(burst, 11).compute_deadline(Wait(2, 5)) == 13
+    assert extend_burst(burst, 14).compute_deadline(Wait(2, 5)) == 15
