@@ -20,14 +20,15 @@ from support.mounted import Clock, Mounted, a_mount
 
 from benchmarks import results
 from strongroom_cluster.store import open_store
-from strongroom_node.engines.pki import ENGINE, records, tidy
-from strongroom_node.engines.pki.certificate import Certificate
+from strongroom_node.engines.pki import ENGINE, records
+from strongroom_node.engines.pki.crl_publisher import REVOKED, authorities, publish, put_new
 from strongroom_node.engines.pki.engine import CERTIFICATES
 from strongroom_node.engines.pki.inventory import index_keys, names_of
-from strongroom_node.engines.pki.lists import entry
-from strongroom_node.engines.pki.publishing import REVOKED, authorities, publish, put_new
+from strongroom_node.engines.pki.paths import tidy
 from strongroom_node.engines.pki.records import Revoked
-from strongroom_node.engines.pki.serials import new_serial, serial_key
+from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.crl_builder import entry
+from strongroom_node.engines.pki.x509.serials import new_serial, serial_key
 from strongroom_node.sdk.certificates import encode_der
 from strongroom_storage.crypto.entropy import random_bytes
 

@@ -229,7 +229,7 @@ async def test_certificates_equal_those_of_vault(pair, hierarchy):
 
 
 async def test_vault_accepts_the_unusual_encodings_that_our_tests_use(pair):
-    """This proves the fixtures of `tests/node/engines/pki/test_certificate.py` right."""
+    """This proves the fixtures of `tests/node/engines/pki/x509/test_certificate.py` right."""
     await create_issuer(pair.write_to_vault, "root")
     errors = {}
     for label, variant in CSR_VARIANTS.items():

@@ -7,7 +7,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from strongroom_node.engines.pki import der
+from strongroom_node.engines.pki.x509 import der
 from strongroom_node.sdk.certificates import encode_pem
 
 

@@ -3,8 +3,8 @@
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from strongroom_node.engines.pki.der import element
-from strongroom_node.engines.pki.keypair import public_der
+from strongroom_node.engines.pki.x509.der import element
+from strongroom_node.engines.pki.x509.keypair import public_der
 from strongroom_node.sdk.certificates import encode_pem
 
 KEY = ec.generate_private_key(ec.SECP256R1())

@@ -9,8 +9,8 @@ from functools import partial
 import pytest
 
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, NICENESS, WAITING_MAX, Blocking
-from strongroom_node.engines.pki import keypair
-from strongroom_node.engines.pki.constraints import KeyKind
+from strongroom_node.engines.pki.role_policy import KeyKind
+from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.sdk.errors import Unavailable
 
 

@@ -9,7 +9,7 @@ from support.certificates import Authority, unknown
 from support.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.aws import ENGINE as AWS
-from strongroom_node.auth.jwt.signed import key_of_pem
+from strongroom_node.auth.jwt.jws import key_of_pem
 from strongroom_node.auth.kubernetes.account import read_key
 from strongroom_node.engines.database.plugins.port import TLSFiles
 from strongroom_node.engines.database.plugins.tls import client_context

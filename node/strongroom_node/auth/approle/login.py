@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, AppRoleEngine, Role
-from strongroom_node.auth.approle.secret_id import SecretID, find, key_of, use
+from strongroom_node.auth.approle.secret_id_store import SecretID, find, key_of, use
 from strongroom_node.sdk.cidr import is_address_allowed, is_within
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.fields import Text

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from strongroom_node.auth.approle.engine import ROLES, AppRoleEngine, Role
 from strongroom_node.auth.approle.roles import NAME_FIELD
-from strongroom_node.auth.approle.secret_id import (
+from strongroom_node.auth.approle.secret_id_store import (
     ACCESSORS,
     SecretID,
     find,

@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.auth.approle.engine import GONE, AppRoleEngine
-from strongroom_node.auth.approle.secret_id import ACCESSORS, DUE, SECRET_IDS, parse_due, remove
+from strongroom_node.auth.approle.secret_id_store import ACCESSORS, DUE, SECRET_IDS, parse_due, remove
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -11,10 +11,10 @@ from joserfc.jwk import Key
 from strongroom_node.auth.jwt.claims import Claims
 from strongroom_node.auth.jwt.entra import EntraDirectory, EntraSettings
 from strongroom_node.auth.jwt.google import GoogleDirectory, GoogleSettings
+from strongroom_node.auth.jwt.jws import ALGORITHMS, SignedToken, key_of_pem
 from strongroom_node.auth.jwt.provider import Metadata, Provider
+from strongroom_node.auth.jwt.provider_cache import Remembered
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
-from strongroom_node.auth.jwt.remembered import Remembered
-from strongroom_node.auth.jwt.signed import ALGORITHMS, SignedToken, key_of_pem
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.login import require_unchanged

@@ -18,8 +18,8 @@ from joserfc.jwk import RSAKey
 
 from strongroom_node.auth.jwt.claims import Claims, read_user, with_claim
 from strongroom_node.auth.jwt.provider import request_json
+from strongroom_node.auth.jwt.provider_cache import Remembered
 from strongroom_node.auth.jwt.record import Role
-from strongroom_node.auth.jwt.remembered import Remembered
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.web import WebFailed
 

@@ -9,8 +9,8 @@ from urllib.parse import quote, urlencode
 import msgspec
 from joserfc.jwk import Key
 
+from strongroom_node.auth.jwt.jws import keys_of_set
 from strongroom_node.auth.jwt.record import Config
-from strongroom_node.auth.jwt.signed import keys_of_set
 from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
 
 WELL_KNOWN: Final = "/.well-known/openid-configuration"

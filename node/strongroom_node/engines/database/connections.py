@@ -10,18 +10,18 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import SENT_AS_IT_IS, DatabaseEngine
-from strongroom_node.engines.database.plugins import registry
-from strongroom_node.engines.database.plugins.addresses import PASSWORD
-from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordWrong
-from strongroom_node.engines.database.records import CONFIGS, REMOVED, USERS, Config
-from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, check_statements
-from strongroom_node.engines.database.root import ROTATE, SHOWN_SECONDS
-from strongroom_node.engines.database.rotating import (
+from strongroom_node.engines.database.password_rotation import (
     REQUEST_SECONDS,
     next_rotation,
     schedule_of,
     with_one_kind_of_times,
 )
+from strongroom_node.engines.database.plugins import registry
+from strongroom_node.engines.database.plugins.connection_url import PASSWORD
+from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordWrong
+from strongroom_node.engines.database.records import CONFIGS, REMOVED, USERS, Config
+from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, check_statements
+from strongroom_node.engines.database.root import ROTATE, SHOWN_SECONDS
 from strongroom_node.engines.database.statements import Statements, read
 from strongroom_node.engines.database.usernames import new_name
 from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks

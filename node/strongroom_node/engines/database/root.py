@@ -3,8 +3,8 @@
 from typing import Final
 
 from strongroom_node.engines.database.engine import DatabaseEngine
+from strongroom_node.engines.database.password_rotation import REQUEST_SECONDS, Rotation, next_rotation, next_window
 from strongroom_node.engines.database.records import CONFIGS
-from strongroom_node.engines.database.rotating import REQUEST_SECONDS, Rotation, next_rotation, next_window
 from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

@@ -8,10 +8,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import DatabaseEngine, NotConfigured
-from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, StaticRole
-from strongroom_node.engines.database.role_warnings import check_statements
-from strongroom_node.engines.database.roles import NotAllowed, checked_credentials, require_allowed
-from strongroom_node.engines.database.rotating import (
+from strongroom_node.engines.database.password_rotation import (
     PERIOD_SECONDS_MIN,
     REQUEST_SECONDS,
     OutcomeUnknown,
@@ -21,6 +18,9 @@ from strongroom_node.engines.database.rotating import (
     schedule_of,
     with_one_kind_of_times,
 )
+from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, StaticRole
+from strongroom_node.engines.database.role_warnings import check_statements
+from strongroom_node.engines.database.roles import NotAllowed, checked_credentials, require_allowed
 from strongroom_node.engines.database.statements import Statements, read
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable, format_multierror
 from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text, Unsupported

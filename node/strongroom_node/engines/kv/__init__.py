@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.engines.kv import config, data, metadata, plain, subkeys, versions
+from strongroom_node.engines.kv import config, data, metadata, subkeys, v1, versions
 from strongroom_node.engines.kv.engine import KVEngine, is_versioned
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
@@ -19,7 +19,7 @@ _VERSIONED_PATHS: Final = (
 
 
 def _paths_for(mount: Mount) -> tuple[Path, ...]:
-    return _VERSIONED_PATHS if is_versioned(mount) else plain.PATHS
+    return _VERSIONED_PATHS if is_versioned(mount) else v1.PATHS
 
 
 def _prepare(mount: Mount) -> None:

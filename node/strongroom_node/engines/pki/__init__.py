@@ -1,26 +1,26 @@
 """The PKI engine: each mount is a certificate authority (CA)."""
 
-from strongroom_node.engines.pki import (
-    addresses,
-    crls,
-    custom_lists,
-    files,
-    generating,
-    importing,
-    issuers,
-    issuing,
-    keys,
-    ocsp,
-    revoking,
-    roles,
-    searching,
-    subordinates,
-    tidy,
-)
 from strongroom_node.engines.pki.acme import directory as acme
 from strongroom_node.engines.pki.acme.records import remove_due
+from strongroom_node.engines.pki.crl_publisher import keep_current
 from strongroom_node.engines.pki.engine import PKIEngine
-from strongroom_node.engines.pki.publishing import keep_current
+from strongroom_node.engines.pki.paths import (
+    crl,
+    fetch,
+    import_issuers,
+    intermediate,
+    issue,
+    issuers,
+    keys,
+    ocsp,
+    resign_crls,
+    revoke,
+    roles,
+    root,
+    search,
+    tidy,
+    urls,
+)
 from strongroom_node.sdk.engine import EngineType
 
 
@@ -36,24 +36,24 @@ ENGINE = EngineType(
     summary="Issues certificates.",
     make=PKIEngine,
     paths=(
-        *crls.PATHS,
-        *custom_lists.PATHS,
-        *files.PATHS,
+        *crl.PATHS,
+        *resign_crls.PATHS,
+        *fetch.PATHS,
         *ocsp.PATHS,
         *acme.PATHS,
-        *revoking.PATHS,
-        *issuing.PATHS,
-        *subordinates.PATHS,
-        *generating.PATHS,
-        *importing.PATHS,
+        *revoke.PATHS,
+        *issue.PATHS,
+        *intermediate.PATHS,
+        *root.PATHS,
+        *import_issuers.PATHS,
         *issuers.PATHS,
         *keys.PATHS,
         *roles.PATHS,
-        *searching.PATHS,
+        *search.PATHS,
         *tidy.PATHS,
-        *addresses.PATHS,
+        *urls.PATHS,
     ),
-    secrets=(revoking.LEASE,),
+    secrets=(revoke.LEASE,),
     periodic=tend,
     help="Make or import an authority, write a role that says what may be issued, and ask `issue` for a key with its "
     "certificate, or `sign` for a certificate for a CSR.",

@@ -7,10 +7,20 @@ import msgspec
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID
 
-from strongroom_node.engines.pki import der, subtrees
-from strongroom_node.engines.pki.certificate import Certificate
-from strongroom_node.engines.pki.constraints import Allowed
-from strongroom_node.engines.pki.contents import (
+from strongroom_node.engines.pki.records import Addresses, Role
+from strongroom_node.engines.pki.role_policy import Allowed
+from strongroom_node.engines.pki.x509 import der, name_constraints
+from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.csr import CSR
+from strongroom_node.engines.pki.x509.extensions import (
+    BasicConstraints,
+    NameConstraints,
+    decode_basic_constraints,
+    decode_key_usage,
+    decode_name_constraints,
+)
+from strongroom_node.engines.pki.x509.subjects import DistinguishedName
+from strongroom_node.engines.pki.x509.template import (
     Contents,
     Extensions,
     add_basic_constraints,
@@ -19,16 +29,6 @@ from strongroom_node.engines.pki.contents import (
     list_unknown_usages,
     parse_key_usage,
 )
-from strongroom_node.engines.pki.csr import CSR
-from strongroom_node.engines.pki.extensions import (
-    BasicConstraints,
-    NameConstraints,
-    decode_basic_constraints,
-    decode_key_usage,
-    decode_name_constraints,
-)
-from strongroom_node.engines.pki.records import Addresses, Role
-from strongroom_node.engines.pki.subjects import DistinguishedName
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList
 from strongroom_node.sdk.request import Request
@@ -46,7 +46,7 @@ _SUBJECT_FIELDS: Final[dict[str, Field]] = {
 }
 FIELDS: Final[dict[str, Field]] = {
     **_SUBJECT_FIELDS,
-    **subtrees.FIELDS,
+    **name_constraints.FIELDS,
     "max_path_length": Int("How many CAs may follow this one in a chain; any number if negative."),
     "key_usage": StringList("Key usages. A CA certificate always has CertSign and CRLSign too.", **_LIMITS),
     "ext_key_usage": StringList("Extended key usages that the CA is restricted to, by name.", **_LIMITS),
@@ -146,11 +146,12 @@ def build_csr_contents(request: Request, role: Role, allowed: Allowed) -> Conten
 
 def _add_name_constraints(extensions: Extensions, request: Request, csr: CSR | None) -> None:
     """Add the name constraints of the request and of the CSR. Constraints only restrict, so both apply."""
-    oid, constraints = ExtensionOID.NAME_CONSTRAINTS, subtrees.parse_name_constraints(request.fields)
+    oid, constraints = ExtensionOID.NAME_CONSTRAINTS, name_constraints.parse_name_constraints(request.fields)
     if constraints != NameConstraints():
         if csr is not None:
-            constraints = subtrees.combine_name_constraints(constraints, decode_name_constraints(csr.extensions))
-        extensions[oid] = subtrees.encode_name_constraints(constraints)
+            csr_constraints = decode_name_constraints(csr.extensions)
+            constraints = name_constraints.combine_name_constraints(constraints, csr_constraints)
+        extensions[oid] = name_constraints.encode_name_constraints(constraints)
     elif csr is not None and oid in csr.extensions:
         extensions[oid] = csr.extensions[oid].encode()
 

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Final
 
-from strongroom_node.engines.pki.certificate import Certificate
-from strongroom_node.engines.pki.subjects import DistinguishedName
+from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 
 CHAIN_LENGTH_MAX: Final = 16
 """No known verifier accepts a longer chain."""

@@ -12,10 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509 import ocsp
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.certificate import Certificate
-from strongroom_node.engines.pki.extensions import decode_basic_constraints, decode_subject_key_id
-from strongroom_node.engines.pki.keypair import Private, load_private
-from strongroom_node.engines.pki.lifetimes import Limits
+from strongroom_node.engines.pki.batch import Steps, Together, alone, one_step
 from strongroom_node.engines.pki.records import (
     Addresses,
     Cluster,
@@ -27,9 +24,12 @@ from strongroom_node.engines.pki.records import (
     ListHead,
     Role,
 )
-from strongroom_node.engines.pki.signing import Signer, is_slow
-from strongroom_node.engines.pki.subtrees import Subtrees, decode_dns_subtrees
-from strongroom_node.engines.pki.together import Steps, Together, alone, one_step
+from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints, decode_subject_key_id
+from strongroom_node.engines.pki.x509.keypair import Private, load_private
+from strongroom_node.engines.pki.x509.name_constraints import Subtrees, decode_dns_subtrees
+from strongroom_node.engines.pki.x509.signer import Signer, is_slow
+from strongroom_node.engines.pki.x509.validity import Limits
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest

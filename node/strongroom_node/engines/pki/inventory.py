@@ -5,12 +5,12 @@ from ipaddress import ip_address
 from typing import Final
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.certificate import Certificate
 from strongroom_node.engines.pki.engine import CERTIFICATES
-from strongroom_node.engines.pki.extensions import DNS, IP, decode_alternative_names
-from strongroom_node.engines.pki.names import is_host, read_address
-from strongroom_node.engines.pki.serials import serial_key
-from strongroom_node.engines.pki.signing import Issued
+from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.extensions import DNS, IP, decode_alternative_names
+from strongroom_node.engines.pki.x509.name_syntax import is_host, read_address
+from strongroom_node.engines.pki.x509.serials import serial_key
+from strongroom_node.engines.pki.x509.signer import Issued
 from strongroom_storage.transaction import Transaction
 
 ENDS: Final = "end/"

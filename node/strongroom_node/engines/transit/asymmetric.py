@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 
 from strongroom_node.engines.transit.derivation import derive
-from strongroom_node.engines.transit.kinds import KINDS, Family
+from strongroom_node.engines.transit.key_types import KINDS, Family
 from strongroom_node.engines.transit.material import CONTEXT_MISSING, KeyVersion, Random, Stored
 from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.signing import SALT_AUTO, SALT_HASH, Signing
+from strongroom_node.engines.transit.signature_options import SALT_AUTO, SALT_HASH, Signing
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest

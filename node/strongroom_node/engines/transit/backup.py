@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.engines.transit import gojson
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, new_id, put_version, tx_stored
 from strongroom_node.engines.transit.record import Key, Stamp
-from strongroom_node.engines.transit.text import decoded
+from strongroom_node.engines.transit.wire_format import decoded
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Text

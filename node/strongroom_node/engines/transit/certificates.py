@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from strongroom_node.engines.transit import record
 from strongroom_node.engines.transit.asymmetric import Private, Public, SigningVersion, public_der
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, put_version, tx_stored
-from strongroom_node.engines.transit.kinds import Family, Kind
+from strongroom_node.engines.transit.key_types import Family, Kind
 from strongroom_node.engines.transit.material import Stored
 from strongroom_node.engines.transit.record import Key
 from strongroom_node.sdk.certificates import UNREADABLE, encode_pem

@@ -33,7 +33,7 @@ from strongroom_node.engines.transit.encrypt import (
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.material import KeyVersion
 from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.text import decoded, json_base64, split
+from strongroom_node.engines.transit.wire_format import decoded, json_base64, split
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Text

@@ -23,11 +23,11 @@ from strongroom_node.engines.transit.batch import (
     run_one,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.engines.transit.key_types import KIND_DEFAULT, KINDS, Family, Kind
 from strongroom_node.engines.transit.keys import Wishes, make_key
-from strongroom_node.engines.transit.kinds import KIND_DEFAULT, KINDS, Family, Kind
 from strongroom_node.engines.transit.material import KeyVersion, Random
 from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.text import decoded, json_prefix, json_text
+from strongroom_node.engines.transit.wire_format import decoded, json_prefix, json_text
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text

@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.engines.transit import record, versions
-from strongroom_node.engines.transit.kinds import Family, Kind
+from strongroom_node.engines.transit.key_types import Family, Kind
 from strongroom_node.engines.transit.material import KeyVersion, Stored
 from strongroom_node.engines.transit.record import Config, Key
 from strongroom_node.sdk.engine import Engine

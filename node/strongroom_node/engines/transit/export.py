@@ -9,7 +9,7 @@ from strongroom_node.engines.transit import record
 from strongroom_node.engines.transit.asymmetric import load_private, public_text
 from strongroom_node.engines.transit.certificates import chain_text
 from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.kinds import Family
+from strongroom_node.engines.transit.key_types import Family
 from strongroom_node.engines.transit.material import Stored
 from strongroom_node.engines.transit.record import Key
 from strongroom_node.sdk.encoding import encode_base64

@@ -20,7 +20,13 @@ from strongroom_node.engines.transit.asymmetric import (
     public_text,
 )
 from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, TEXT_BYTES_MAX
-from strongroom_node.engines.transit.kinds import HMAC_KEY_BYTES_MAX, HMAC_KEY_BYTES_MIN, KINDS_BY_NUMBER, Family, Kind
+from strongroom_node.engines.transit.key_types import (
+    HMAC_KEY_BYTES_MAX,
+    HMAC_KEY_BYTES_MIN,
+    KINDS_BY_NUMBER,
+    Family,
+    Kind,
+)
 from strongroom_node.engines.transit.material import Stored
 from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VERSIONS_MAX, Key, Stamp
 from strongroom_node.engines.transit.wrapping import check_kind

@@ -9,7 +9,7 @@ from strongroom_node.engines.transit import record
 from strongroom_node.engines.transit.asymmetric import Ed25519Version, public_text
 from strongroom_node.engines.transit.certificates import chain_text
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, new_id, put_new_version
-from strongroom_node.engines.transit.kinds import (
+from strongroom_node.engines.transit.key_types import (
     HMAC_KEY_BYTES_MAX,
     HMAC_KEY_BYTES_MIN,
     KIND_DEFAULT,
@@ -18,7 +18,7 @@ from strongroom_node.engines.transit.kinds import (
     Kind,
 )
 from strongroom_node.engines.transit.record import HKDF, Key
-from strongroom_node.engines.transit.text import decoded
+from strongroom_node.engines.transit.wire_format import decoded
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text
 from strongroom_node.sdk.names import validate_name

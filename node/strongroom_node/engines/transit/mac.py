@@ -22,8 +22,8 @@ from strongroom_node.engines.transit.encrypt import NOT_FOUND
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.material import KeyVersion
 from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.signing import HASH_DEFAULT, HASHES
-from strongroom_node.engines.transit.text import decoded, join, split
+from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, HASHES
+from strongroom_node.engines.transit.wire_format import decoded, join, split
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Int, Text

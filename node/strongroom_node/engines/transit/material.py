@@ -12,9 +12,9 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.hmac import HMAC
 
 from strongroom_node.engines.transit.derivation import NONCE_KEY_BYTES, convergent_nonce, derive
-from strongroom_node.engines.transit.kinds import KINDS, AEADCipher, Kind
+from strongroom_node.engines.transit.key_types import KINDS, AEADCipher, Kind
 from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.signing import HASHES
+from strongroom_node.engines.transit.signature_options import HASHES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.transit.kinds import KINDS, Kind
+from strongroom_node.engines.transit.key_types import KINDS, Kind
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.timestamps import MICROSECONDS
 

@@ -22,8 +22,8 @@ from strongroom_node.engines.transit.decrypt import TOO_OLD
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.mac import INPUT_INVALID, mac_algorithm, prepare_verify_mac
 from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.signing import HASH_DEFAULT, Signing, read_signing
-from strongroom_node.engines.transit.text import decoded, join, split
+from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, Signing, read_signing
+from strongroom_node.engines.transit.wire_format import decoded, join, split
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64, encode_base64url
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text, Unsupported

@@ -13,7 +13,7 @@ from strongroom_node.engines.transit.asymmetric import (
     private_der,
     public_der,
 )
-from strongroom_node.engines.transit.kinds import HMAC_KEY_BYTES, KINDS, Family, Kind
+from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES, KINDS, Family, Kind
 from strongroom_node.engines.transit.material import CipherVersion, KeyVersion, Stored
 from strongroom_storage.crypto.entropy import random_bytes
 

@@ -13,7 +13,7 @@ from strongroom_node.engines.transit import versions
 from strongroom_node.engines.transit.asymmetric import SEED_BYTES, Private, RSAVersion, public_der, public_text
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.export import asked_versions
-from strongroom_node.engines.transit.kinds import HMAC_KEY_BYTES_MAX, HMAC_KEY_BYTES_MIN, KINDS, Family, Kind
+from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES_MAX, HMAC_KEY_BYTES_MIN, KINDS, Family, Kind
 from strongroom_node.engines.transit.material import Stored
 from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.encoding import encode_base64

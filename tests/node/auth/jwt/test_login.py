@@ -6,7 +6,7 @@ import pytest
 
 from strongroom_node.auth.jwt import ENGINE
 from strongroom_node.auth.jwt.engine import Issuer
-from strongroom_node.auth.jwt.remembered import FRESH_SECONDS, PAUSE_SECONDS
+from strongroom_node.auth.jwt.provider_cache import FRESH_SECONDS, PAUSE_SECONDS
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry

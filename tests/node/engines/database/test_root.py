@@ -7,8 +7,8 @@ import pytest
 from support.relay import Relay
 
 from strongroom_node.engines.database.connections import decide
+from strongroom_node.engines.database.password_rotation import Rotation
 from strongroom_node.engines.database.records import Config
-from strongroom_node.engines.database.rotating import Rotation
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.rotation import Account, Passwords
 

@@ -9,8 +9,8 @@ from support.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE, static_roles
 from strongroom_node.engines.database.database import Database
+from strongroom_node.engines.database.password_rotation import Rotation
 from strongroom_node.engines.database.records import STATIC, StaticRole
-from strongroom_node.engines.database.rotating import Rotation
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemUnreachable
 from strongroom_node.sdk.rotation import Account, Passwords
 

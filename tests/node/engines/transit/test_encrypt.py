@@ -7,7 +7,7 @@ import pytest
 from support.transit import b64
 
 from strongroom_node.engines.transit import batch
-from strongroom_node.engines.transit.kinds import KINDS
+from strongroom_node.engines.transit.key_types import KINDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation
 

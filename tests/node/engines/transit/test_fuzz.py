@@ -12,7 +12,7 @@ from support.mounted import Clock, a_mount, open_memory
 from support.transit import Transit
 
 from strongroom_node.engines.transit import ENGINE, versions, wrapping
-from strongroom_node.engines.transit.kinds import KINDS
+from strongroom_node.engines.transit.key_types import KINDS
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import InputRefused
 

@@ -6,7 +6,7 @@ import pytest
 from support.mounted import json_of
 
 from strongroom_node.engines.transit import record
-from strongroom_node.engines.transit.kinds import KINDS, Family
+from strongroom_node.engines.transit.key_types import KINDS, Family
 from strongroom_node.sdk.errors import BadRequest
 
 DEFAULTS = {

@@ -11,7 +11,7 @@ from support.mounted import Clock, a_mount, open_memory
 from support.transit import Transit, b64
 
 from strongroom_node.engines.transit import ENGINE
-from strongroom_node.engines.transit.kinds import KINDS, Family
+from strongroom_node.engines.transit.key_types import KINDS, Family
 from strongroom_node.sdk.errors import BadRequest
 
 CIPHERS = [kind.name for kind in KINDS.values() if kind.family is Family.AEAD]

@@ -3,7 +3,7 @@
 import pytest
 
 from strongroom_node.engines.transit import ENGINE, versions, wrapping
-from strongroom_node.engines.transit.kinds import KINDS
+from strongroom_node.engines.transit.key_types import KINDS
 from strongroom_node.sdk.path import Where
 from strongroom_storage.errors import NotActive
 

@@ -10,10 +10,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa, utils
 from strongroom_node.engines.transit import versions
 from strongroom_node.engines.transit.asymmetric import ECDSAVersion, Ed25519Version, RSAVersion, public_der
 from strongroom_node.engines.transit.derivation import derive, mac_sha256
-from strongroom_node.engines.transit.kinds import KINDS
+from strongroom_node.engines.transit.key_types import KINDS
 from strongroom_node.engines.transit.material import CipherVersion, KeyVersion, Stored
 from strongroom_node.engines.transit.record import HKDF, Key
-from strongroom_node.engines.transit.signing import HASHES, Signing
+from strongroom_node.engines.transit.signature_options import HASHES, Signing
 from strongroom_node.engines.transit.xchacha import hchacha20
 
 VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "transit.json").read_text())

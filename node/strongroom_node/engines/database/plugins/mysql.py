@@ -11,8 +11,7 @@ import structlog
 from pymysql.constants import CLIENT
 from pymysql.err import Error, OperationalError
 
-from strongroom_node.engines.database.messages import cleaned
-from strongroom_node.engines.database.plugins.addresses import read_mysql
+from strongroom_node.engines.database.plugins.connection_url import read_mysql
 from strongroom_node.engines.database.plugins.port import (
     SILENCE_SECONDS,
     Address,
@@ -27,6 +26,7 @@ from strongroom_node.engines.database.plugins.port import (
     TLSFiles,
 )
 from strongroom_node.engines.database.plugins.tls import client_context
+from strongroom_node.engines.database.redaction import cleaned
 from strongroom_node.engines.database.statements import MYSQL, Statement, quoted
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 

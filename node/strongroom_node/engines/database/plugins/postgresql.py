@@ -9,8 +9,7 @@ from typing import Any, Final
 import asyncpg
 from asyncpg.exceptions import CharacterNotInRepertoireError, InterfaceError, InternalClientError, PostgresError
 
-from strongroom_node.engines.database.messages import cleaned
-from strongroom_node.engines.database.plugins.addresses import read_postgresql
+from strongroom_node.engines.database.plugins.connection_url import read_postgresql
 from strongroom_node.engines.database.plugins.port import (
     SILENCE_SECONDS,
     Address,
@@ -26,6 +25,7 @@ from strongroom_node.engines.database.plugins.port import (
 )
 from strongroom_node.engines.database.plugins.postgresql_revocation import Revocation
 from strongroom_node.engines.database.plugins.tls import client_context
+from strongroom_node.engines.database.redaction import cleaned
 from strongroom_node.engines.database.statements import POSTGRESQL, Statement, quoted
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 

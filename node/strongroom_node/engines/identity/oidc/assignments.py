@@ -4,7 +4,7 @@ import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc.records import ANY, Assignment, Client
-from strongroom_node.engines.identity.oidc.stored import ASSIGNMENTS
+from strongroom_node.engines.identity.oidc.store import ASSIGNMENTS
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
 

@@ -10,11 +10,11 @@ from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import grants
 from strongroom_node.engines.identity.oidc.assignments import may_log_in
 from strongroom_node.engines.identity.oidc.clients import client_of
+from strongroom_node.engines.identity.oidc.errors import Refusal, invalid
 from strongroom_node.engines.identity.oidc.keyring import now_of
 from strongroom_node.engines.identity.oidc.providers import provider_of
 from strongroom_node.engines.identity.oidc.records import Client, Grant, Provider
-from strongroom_node.engines.identity.oidc.refusal import Refusal, invalid
-from strongroom_node.engines.identity.oidc.stored import OPENID
+from strongroom_node.engines.identity.oidc.store import OPENID
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.redirects import is_redirect

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring
 from strongroom_node.engines.identity.oidc.records import DAY, Client
-from strongroom_node.engines.identity.oidc.stored import ALLOW_ALL, CLIENT_IDS, CLIENTS, DEFAULT
+from strongroom_node.engines.identity.oidc.store import ALLOW_ALL, CLIENT_IDS, CLIENTS, DEFAULT
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields

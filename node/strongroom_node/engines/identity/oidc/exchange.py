@@ -10,12 +10,12 @@ from strongroom_node.engines.identity.oidc import grants, keyring, template
 from strongroom_node.engines.identity.oidc.assignments import may_log_in
 from strongroom_node.engines.identity.oidc.authorize import CODE
 from strongroom_node.engines.identity.oidc.clients import client_of
+from strongroom_node.engines.identity.oidc.errors import Refusal, invalid
+from strongroom_node.engines.identity.oidc.jws import half_hash
 from strongroom_node.engines.identity.oidc.keyring import now_of
 from strongroom_node.engines.identity.oidc.providers import issuer, provider_of
 from strongroom_node.engines.identity.oidc.records import Client, Grant, Provider
-from strongroom_node.engines.identity.oidc.refusal import Refusal, invalid
-from strongroom_node.engines.identity.oidc.signing import half_hash
-from strongroom_node.engines.identity.oidc.stored import SCOPES
+from strongroom_node.engines.identity.oidc.store import SCOPES
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64url
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where

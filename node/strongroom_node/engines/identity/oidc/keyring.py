@@ -8,9 +8,9 @@ import structlog
 from joserfc.jwk import Key
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.oidc import signing
+from strongroom_node.engines.identity.oidc import jws
 from strongroom_node.engines.identity.oidc.records import ANY, DAY, NamedKey, SigningKey
-from strongroom_node.engines.identity.oidc.stored import DEFAULT, DUE, KEYS
+from strongroom_node.engines.identity.oidc.store import DEFAULT, DUE, KEYS
 from strongroom_node.sdk.errors import BadRequest, RequestError
 
 DEFAULT_ALGORITHM: Final = "RS256"
@@ -32,10 +32,10 @@ class KeyRing:
         """Sign the claims as a JWT. Raise BadRequest if they exceed the size limit."""
         public = self.record.signing.public
         if self._signing is None:
-            self._signing = signing.load(self.record.signing)
-        if len(msgspec.json.encode(claims)) > signing.TOKEN_BYTES_MAX:
-            raise BadRequest(f"the token would have more than {signing.TOKEN_BYTES_MAX} bytes")
-        return signing.sign(self._signing, public, claims)
+            self._signing = jws.load(self.record.signing)
+        if len(msgspec.json.encode(claims)) > jws.TOKEN_BYTES_MAX:
+            raise BadRequest(f"the token would have more than {jws.TOKEN_BYTES_MAX} bytes")
+        return jws.sign(self._signing, public, claims)
 
     def public(self, now: int) -> Iterator[dict[str, str]]:
         """Yield the public keys to publish: the current key, the next key, and retired keys that have not expired."""
@@ -68,7 +68,7 @@ async def new_keys(engine: IdentityEngine, algorithm: str, count: int) -> list[S
     """Generate key pairs. On a standby, raise NotActive before generating any."""
     with engine.store.oidc.transaction():
         pass
-    return [await engine.system.run_long(signing.generate, algorithm) for _ in range(count)]
+    return [await engine.system.run_long(jws.generate, algorithm) for _ in range(count)]
 
 
 async def ensure_default(engine: IdentityEngine, name: str) -> None:

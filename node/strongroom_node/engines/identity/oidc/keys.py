@@ -6,10 +6,10 @@ import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring
+from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.keyring import DEFAULT_ALGORITHM, now_of
 from strongroom_node.engines.identity.oidc.records import ANY, DAY, NamedKey, SigningKey
-from strongroom_node.engines.identity.oidc.signing import ALGORITHMS
-from strongroom_node.engines.identity.oidc.stored import DEFAULT, IN_STORE, KEYS, follow_key
+from strongroom_node.engines.identity.oidc.store import DEFAULT, IN_STORE, KEYS, follow_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
 from strongroom_node.sdk.path import Path

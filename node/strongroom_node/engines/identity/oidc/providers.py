@@ -9,9 +9,9 @@ import msgspec
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring, template
 from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, checked_issuer, issuer_of
+from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.records import ANY, Provider
-from strongroom_node.engines.identity.oidc.signing import ALGORITHMS
-from strongroom_node.engines.identity.oidc.stored import CLIENTS, OPENID, PROVIDERS, SCOPES
+from strongroom_node.engines.identity.oidc.store import CLIENTS, OPENID, PROVIDERS, SCOPES
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path

@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_node.engines.identity.oidc import template
 from strongroom_node.engines.identity.oidc.records import Scope
-from strongroom_node.engines.identity.oidc.stored import OPENID, SCOPES
+from strongroom_node.engines.identity.oidc.store import OPENID, SCOPES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.records import apply_request_fields

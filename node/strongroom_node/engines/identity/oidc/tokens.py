@@ -7,10 +7,10 @@ import msgspec
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring, template
 from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, checked_issuer, issuer_of
+from strongroom_node.engines.identity.oidc.jws import ALGORITHMS, TOKEN_BYTES_MAX, TokenInvalid, key_id, verify
 from strongroom_node.engines.identity.oidc.keyring import now_of
 from strongroom_node.engines.identity.oidc.records import DAY, Config, Role
-from strongroom_node.engines.identity.oidc.signing import ALGORITHMS, TOKEN_BYTES_MAX, TokenInvalid, key_id, verify
-from strongroom_node.engines.identity.oidc.stored import CONFIG, KEYS, ROLES
+from strongroom_node.engines.identity.oidc.store import CONFIG, KEYS, ROLES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text
 from strongroom_node.sdk.path import Path, Where

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.engines.pki.acme.jws import check_binding, check_signature, read_key, read_signed
 from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS, QUOTAS
 from strongroom_node.engines.pki.acme.records import (
@@ -16,9 +17,8 @@ from strongroom_node.engines.pki.acme.records import (
     remember_until,
 )
 from strongroom_node.engines.pki.acme.service import Call, answer, base_of, check_eab_policy, directory_of, record_nonce
-from strongroom_node.engines.pki.acme.signed import check_binding, check_signature, read_key, read_signed
 from strongroom_node.engines.pki.engine import PKIEngine
-from strongroom_node.engines.pki.lifetimes import shown_moment
+from strongroom_node.engines.pki.x509.validity import shown_moment
 from strongroom_node.sdk.encoding import encode_base64url
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing

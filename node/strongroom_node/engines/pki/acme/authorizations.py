@@ -8,7 +8,7 @@ from strongroom_node.engines.pki.acme.challenges import Proof, validate
 from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.records import AUTHORIZATIONS, Authorization
 from strongroom_node.engines.pki.acme.service import Call, answer
-from strongroom_node.engines.pki.lifetimes import shown_moment
+from strongroom_node.engines.pki.x509.validity import shown_moment
 from strongroom_node.sdk.response import Response
 
 

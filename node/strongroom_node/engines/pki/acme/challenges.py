@@ -17,7 +17,7 @@ from cryptography.hazmat import asn1
 from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.records import Config, Identifier
 from strongroom_node.engines.pki.acme.targets import may_connect
-from strongroom_node.engines.pki.names import read_address
+from strongroom_node.engines.pki.x509.name_syntax import read_address
 from strongroom_node.sdk.certificates import UNREADABLE, ensure_parsed
 from strongroom_node.sdk.encoding import encode_base64url
 from strongroom_node.sdk.loading import load

@@ -6,11 +6,11 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.pki.acme import accounts, authorizations, ends, management, orders
+from strongroom_node.engines.pki.acme import accounts, authorizations, management, orders, revocation
 from strongroom_node.engines.pki.acme.records import BINDINGS, CONFIG, EAB_POLICIES, Config, config_of
 from strongroom_node.engines.pki.acme.service import SECRET, VERBATIM, base_of, directory_of, new_nonce, signed
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
-from strongroom_node.engines.pki.names import written_address
+from strongroom_node.engines.pki.x509.name_syntax import written_address
 from strongroom_node.sdk.cidr import parse_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, StringList, Text
@@ -168,7 +168,7 @@ def _build_paths() -> Iterator[Path]:
         "challenge/{auth_id}/{challenge_type}": authorizations.answer_challenge,
         "account/{kid}": accounts.change_account,
         "key-change": accounts.change_key,
-        "revoke-cert": ends.revoke,
+        "revoke-cert": revocation.revoke,
     }
     handlers = {"new-account": signed(accounts.new_account, with_key=True)}
     handlers |= {pattern: signed(each) for pattern, each in work.items()}
@@ -182,7 +182,7 @@ def _build_paths() -> Iterator[Path]:
         yield Path(f"{prefix}directory", read=read_directory, help="Where ACME's clients begin.", **open_to_all)
         yield Path(f"{prefix}new-nonce", read=read_nonce, head=head_nonce, help="Get a nonce.", **open_to_all)
         yield Path(
-            f"{prefix}renewal-info/{{certificate}}", read=ends.renewal_info, help="When to renew.", **open_to_all
+            f"{prefix}renewal-info/{{certificate}}", read=revocation.renewal_info, help="When to renew.", **open_to_all
         )
         for pattern, handler in handlers.items():
             yield Path(

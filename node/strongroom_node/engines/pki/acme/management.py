@@ -8,9 +8,9 @@ import msgspec
 from strongroom_node.engines.pki.acme.orders import compute_status
 from strongroom_node.engines.pki.acme.records import ACCOUNTS, ORDERS, Account, Order
 from strongroom_node.engines.pki.engine import PKIEngine
-from strongroom_node.engines.pki.lifetimes import shown_moment
-from strongroom_node.engines.pki.revoking import find_stored
-from strongroom_node.engines.pki.serials import serial_text
+from strongroom_node.engines.pki.paths.revoke import find_stored
+from strongroom_node.engines.pki.x509.serials import serial_text
+from strongroom_node.engines.pki.x509.validity import shown_moment
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.path import Path

@@ -23,17 +23,17 @@ from strongroom_node.engines.pki.acme.records import (
     remember_until,
 )
 from strongroom_node.engines.pki.acme.service import Call, answer, headers, role_of
-from strongroom_node.engines.pki.answers import chain_of
-from strongroom_node.engines.pki.asking import alternative_names, load_csr
-from strongroom_node.engines.pki.certifying import certify, evaluate_role, issuing_by
-from strongroom_node.engines.pki.constraints import Allowed, Asked
-from strongroom_node.engines.pki.csr import CSR
+from strongroom_node.engines.pki.cert_request import alternative_names, load_csr
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
-from strongroom_node.engines.pki.keypair import public_der
-from strongroom_node.engines.pki.lifetimes import NOT_AFTER_BOUNDS, Wish, read_moment, shown_moment
-from strongroom_node.engines.pki.names import is_host, written_address
+from strongroom_node.engines.pki.formats import chain_of
+from strongroom_node.engines.pki.issuance import certify, evaluate_role, issuing_by
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.serials import serial_key
+from strongroom_node.engines.pki.role_policy import Allowed, Asked
+from strongroom_node.engines.pki.x509.csr import CSR
+from strongroom_node.engines.pki.x509.keypair import public_der
+from strongroom_node.engines.pki.x509.name_syntax import is_host, written_address
+from strongroom_node.engines.pki.x509.serials import serial_key
+from strongroom_node.engines.pki.x509.validity import NOT_AFTER_BOUNDS, Wish, read_moment, shown_moment
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import BadRequest

@@ -7,10 +7,10 @@ from typing import Any, Final
 import msgspec
 from joserfc.jwk import Key
 
+from strongroom_node.engines.pki.acme.jws import check_signature, read_key, read_signed
 from strongroom_node.engines.pki.acme.nonces import SECONDS_MAX, made_at, make_nonce
 from strongroom_node.engines.pki.acme.problems import TYPE, Problem
 from strongroom_node.engines.pki.acme.records import ACCOUNTS, Account, Config, config_of, remember_until
-from strongroom_node.engines.pki.acme.signed import check_signature, read_key, read_signed
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.errors import BadRequest, NotFound

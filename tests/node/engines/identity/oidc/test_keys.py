@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_node.engines.identity.oidc.signing import ALGORITHMS
+from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.sdk import errors
 
 

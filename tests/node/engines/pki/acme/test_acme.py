@@ -25,8 +25,8 @@ from strongroom_node.engines.pki.acme import challenges, orders, quotas, service
 from strongroom_node.engines.pki.acme.nonces import made_at, make_nonce
 from strongroom_node.engines.pki.acme.problems import Problem
 from strongroom_node.engines.pki.acme.records import ACCOUNTS, Config
-from strongroom_node.engines.pki.certifying import issuing_by
-from strongroom_node.engines.pki.lifetimes import shown_moment
+from strongroom_node.engines.pki.issuance import issuing_by
+from strongroom_node.engines.pki.x509.validity import shown_moment
 from strongroom_node.sdk.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.records import Records

@@ -1,0 +1,164 @@
+"""Convert a request and its CSR into the single form that `decide` accepts."""
+
+from collections.abc import Awaitable, Mapping
+from ipaddress import ip_address
+from typing import Any, Final
+
+import msgspec
+from cryptography.x509.oid import NameOID
+
+from strongroom_node.engines.pki.batch import alone
+from strongroom_node.engines.pki.engine import PKIEngine
+from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.role_policy import ASKED_CHARACTERS_MAX, NAMES_MAX, Asked
+from strongroom_node.engines.pki.x509 import der
+from strongroom_node.engines.pki.x509.csr import CSR, CSR_BYTES_MAX, read_csr
+from strongroom_node.engines.pki.x509.extensions import DNS, EMAIL, IP, OTHER_NAME, URI
+from strongroom_node.engines.pki.x509.validity import Wish
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
+from strongroom_node.sdk.request import Request
+
+_INLINE_CSR_CHARACTERS_MAX: Final = 4 << 10
+"""A CSR of this size takes at most about two milliseconds to parse. Most have less than half of it."""
+_GLOB: Final = "*"
+_UNSUPPORTED_TYPES: Final = {
+    OTHER_NAME: "otherName (not UTF-8)",
+    0xA3: "x400Address",
+    0xA4: "directoryName",
+    0xA5: "ediPartyName",
+    0x88: "registeredID",
+}
+_TEXT_LIMIT: Final[dict[str, Any]] = {"max_length": ASKED_CHARACTERS_MAX}
+_LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * ASKED_CHARACTERS_MAX, "max_items": 10 * NAMES_MAX}
+"""Above what `decide` allows, to leave room for JSON syntax, duplicates and empty items."""
+
+
+class _NameList(Text):
+    """A comma-separated list of names, which Vault declares as one string."""
+
+    __slots__ = ()
+    is_comma_separated = True
+
+
+CSR_FIELD: Final = Text("The CSR in PEM.", required=True, max_length=CSR_BYTES_MAX)
+FIELDS: Final[dict[str, Field]] = {
+    "common_name": Text("Common name of the subject; also a SAN if it is a host or an address.", **_TEXT_LIMIT),
+    "alt_names": _NameList("Further host names and email addresses, with commas.", **_LIST_LIMITS),
+    "ip_sans": StringList("IP addresses.", **_LIST_LIMITS),
+    "uri_sans": StringList("URIs.", **_LIST_LIMITS),
+    "other_sans": StringList("Other names, as <oid>;UTF8:<value>.", **_LIST_LIMITS),
+    "serial_number": Text("Serial number in the subject, as of a device; not that of the certificate.", **_TEXT_LIMIT),
+    "user_ids": StringList("User ids in the subject.", **_LIST_LIMITS),
+    "exclude_cn_from_sans": Bool("Whether the common name stands in the subject only."),
+    "ttl": Duration("How long the certificate lasts; the role's time if not given."),
+    "not_before": Text("When it begins, as 2030-01-31T00:00:00Z."),
+    "not_after": Text("When it ends, in place of `ttl`."),
+}
+
+
+def load_csr(engine: PKIEngine, text: str) -> Awaitable[CSR]:
+    """Parse and verify a CSR in PEM, in a thread if it is large. Raises BadRequest."""
+    steps = read_csr(text)
+    is_large = len(text) > _INLINE_CSR_CHARACTERS_MAX
+    return engine.system.run_blocking(alone, steps) if is_large else engine.together.follow(steps)
+
+
+def collect_names(request: Request, role: Role, csr: CSR | None = None, *, is_verbatim: bool = False) -> Asked:
+    """Collect the names and times of a request; `is_verbatim` if the CSR's subject is copied. Raises BadRequest."""
+    fields = request.fields  # none of these has a default
+    common_name, serial_number = fields.get("common_name") or "", fields.get("serial_number") or ""
+    user_ids = fields.get("user_ids") or ()
+    if csr is not None:
+        if role.use_csr_common_name:
+            common_name = csr.subject.get(NameOID.COMMON_NAME) or common_name
+        if role.serial_number_source != "json":
+            serial_number = serial_number or csr.subject.get(NameOID.SERIAL_NUMBER)
+        user_ids = user_ids or csr.subject.get_all(NameOID.USER_ID)
+    names = alternative_names(csr) if csr is not None and role.use_csr_sans else _parse_name_fields(fields)
+    return Asked(
+        common_name=common_name,
+        serial_number=serial_number,
+        names=names.names,
+        others=(*(fields.get("other_sans") or ()), *names.others),
+        addresses=names.addresses,
+        uris=names.uris,
+        user_ids=tuple(user_ids),
+        times=Wish(int(fields.get("ttl") or 0), fields.get("not_before") or "", fields.get("not_after") or ""),
+        key=None if csr is None else csr.kind,
+        exclude_common_name=is_verbatim or bool(fields.get("exclude_cn_from_sans")),
+        source=names.source,
+        keeps_subject=is_verbatim,
+        unsupported=names.unsupported,
+    )
+
+
+def _parse_name_fields(fields: Mapping[str, Any]) -> Asked:
+    names = filter(None, map(str.strip, (fields.get("alt_names") or "").split(",")))
+    addresses, uris = fields.get("ip_sans") or (), fields.get("uri_sans") or ()
+    return Asked(names=tuple(dict.fromkeys(names)), addresses=tuple(addresses), uris=tuple(uris))
+
+
+def alternative_names(csr: CSR) -> Asked:
+    """Return the SANs of a CSR by type. Raises BadRequest if there are too many, or one is empty or malformed."""
+    if len(csr.alternative_names) > NAMES_MAX:
+        raise BadRequest(f"a certificate has at most {NAMES_MAX} names")
+    names, addresses, uris, others, unsupported = [], [], [], [], []
+    for tag, content in csr.alternative_names:
+        if tag in {DNS, EMAIL}:
+            name = content.decode()
+            if not name or ("@" in name) != (tag == EMAIL):
+                kind = "email address" if tag == EMAIL else "DNS name"
+                raise BadRequest(f'the CSR has the SAN "{name[:200]}", which is not a valid {kind}')
+            names.append(name)
+        elif tag == IP:
+            addresses.append(str(ip_address(content)))
+        elif tag == URI:
+            uris.append(content.decode())
+        elif tag == OTHER_NAME and (text := _decode_other_name(content)):
+            others.append(text)
+        else:
+            unsupported.append(_UNSUPPORTED_TYPES.get(tag, "unknown"))
+    return Asked(
+        names=tuple(names),
+        addresses=tuple(addresses),
+        uris=tuple(uris),
+        others=tuple(others),
+        unsupported=tuple(dict.fromkeys(unsupported)),
+        source="CSR",
+    )
+
+
+def _decode_other_name(content: bytes) -> str:
+    """Return an otherName in the syntax of `other_sans`, or "" if its value is not a UTF8String. Raises BadRequest."""
+    try:
+        oid, wrapper = der.split(content, "otherName", 2)
+        (value,) = der.split(wrapper.content, "otherName", 1)
+        prefix = f"{der.decode_oid(oid).dotted_string};UTF8:"
+        return prefix + value.content.decode() if value.tag == der.UTF8_STRING else ""
+    except ValueError:
+        raise BadRequest("could not parse requested other SAN: the CSR has a malformed otherName") from None
+
+
+def filled_role(engine: PKIEngine, request: Request, role: Role) -> Role:
+    """Return the role with its identity templates expanded for the caller, omitting patterns that have no value.
+
+    An expanded value becomes part of a pattern, and callers may control their values. A pattern is therefore omitted if
+    its value contains `*`, unless the role sets `allow_globs_in_identity_templates`.
+    """
+    if not (role.allowed_domains_template or role.allowed_uri_sans_template):
+        return role
+    entity = "" if request.auth is None else request.auth.entity_id
+    refused = "" if role.allow_globs_in_identity_templates else _GLOB
+    changes = {}
+    for field, is_templated in (
+        ("allowed_domains", role.allowed_domains_template),
+        ("allowed_uri_sans", role.allowed_uri_sans_template),
+    ):
+        if is_templated:
+            texts = (
+                engine.system.fill_template(text, entity, refused) if "{{" in text or "}}" in text else text
+                for text in getattr(role, field)
+            )
+            changes[field] = tuple(text for text in texts if text)
+    return msgspec.structs.replace(role, **changes)

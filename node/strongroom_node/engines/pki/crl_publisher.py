@@ -1,0 +1,305 @@
+"""CRL building, scheduling and storage.
+
+A CRL belongs to a CA: a subject and key, shared by all its issuer certificates. Encoded entries are stored in parts,
+grouped by the week in which their certificates expire. Parts are append-only, and the CRL's head records how many bytes
+of each part it includes. The old CRL therefore stays intact until the new head is written, and a rebuild writes few
+records.
+"""
+
+import asyncio
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.engine import CRL_SIGNING, OpenIssuer, PKIEngine
+from strongroom_node.engines.pki.records import Delta, ListHead
+from strongroom_node.engines.pki.x509.crl_builder import (
+    ALGORITHMS,
+    Signing,
+    make_frame,
+    opening,
+    whole_list,
+    whole_opening,
+)
+from strongroom_node.engines.pki.x509.signer import Signer, SigningWay
+from strongroom_node.sdk.durations import parse_duration
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_storage.transaction import Transaction
+
+LISTS: Final = "list/"
+REVOKED: Final = "revoked/"
+WEEK_SECONDS: Final = 7 * 24 * 3600
+PART_BYTES_MAX: Final = 64 << 10
+"""A part stops growing at this size, because each append rewrites the whole part."""
+
+NEW_MAX: Final = 2_000
+"""Pending entries per rebuild: 30 ms of work in one transaction. More entries take several rebuilds."""
+WEEKS_MAX: Final = 64
+"""Weeks that one rebuild adds entries to. Each may rewrite a part, and a transaction is limited to 8 MiB."""
+DELTA_ENTRIES_MAX: Final = 15_000
+"""A larger delta CRL would save nothing, so the complete CRL is rebuilt instead."""
+
+_PARTS_A_TURN: Final = 8
+"""Parts that are read before yielding to other requests: 0.5 ms."""
+_CONFLICTS_MAX: Final = 10
+NO_SIGNER: Final = (
+    "Issuer equivalency set with associated keys lacked an issuer with CRL Signing KeyUsage; refusing to rebuild CRL "
+    "for this group of issuers"
+)
+
+
+class Lister(NamedTuple):
+    """The signer of a CA's CRLs or OCSP responses, and its signature options."""
+
+    signer: Signer
+    way: SigningWay
+
+
+def head_of(engine: PKIEngine, authority: str) -> ListHead | None:
+    """Return the head of a CA's complete CRL: everything except its entries."""
+    return engine.view.get_checked(f"{LISTS}{authority}/head", records.decode_head)
+
+
+def delta_of(engine: PKIEngine, authority: str) -> Delta | None:
+    """Return a CA's stored delta CRL, if any."""
+    return engine.view.get_checked(f"{LISTS}{authority}/delta", records.decode_delta)
+
+
+async def find_delta(engine: PKIEngine, authority: str) -> Delta | None:
+    """Return a CA's delta CRL, or None if the CA has no CRL.
+
+    Like Vault, we serve a signed, empty one while delta CRLs are disabled; `vault pki health-check` fails without it.
+    It is signed on first use and cached, so that revocations do not pay for it.
+    """
+    if not authority:
+        return None
+    delta, head = delta_of(engine, authority), head_of(engine, authority)
+    if delta is not None or head is None:
+        return delta
+    cached = engine.empty_deltas.get(authority)
+    if cached is None or cached[0] != head:
+        lister = find_lister(engine, authority)
+        if lister is None:
+            return None
+        cached = engine.empty_deltas[authority] = head, await _sign_empty_delta(engine, lister, head)
+    return cached[1]
+
+
+def new_key(authority: str, ends: int, serial: str) -> str:
+    """Return the storage key of a pending entry, which no complete CRL includes yet."""
+    return f"{LISTS}{authority}/new/{max(0, ends) // WEEK_SECONDS:08x}/{serial}"
+
+
+def put_new(tx: Transaction, authority: str, ends: int, serial: str, encoded: bytes) -> None:
+    """Store a pending entry for the next CRL."""
+    tx.put(new_key(authority, ends, serial), encoded)
+
+
+def pieces(engine: PKIEngine, authority: str, head: ListHead) -> Iterable[bytes]:
+    """Yield the bytes of a CRL, part by part."""
+    yield head.opening
+    if not head.is_disabled:
+        for key, size in head.parts:
+            yield _read_part(engine, authority, key)[:size]
+    yield head.closing
+
+
+def _read_part(engine: PKIEngine, authority: str, key: str) -> bytes:
+    return engine.view.get(f"{LISTS}{authority}/part/{key}") or b""
+
+
+def lister_of(engine: PKIEngine, name: str, usage: str) -> Lister:
+    """Return an issuer's signer for CRLs or OCSP responses. Raise BadRequest if it lacks the usage or its key."""
+    issuer = engine.issuer(name)
+    algorithm = issuer.stored.revocation_signature_algorithm
+    return Lister(engine.signer(name, issuer, usage), SigningWay(*ALGORITHMS.get(algorithm, (256, False))))
+
+
+def find_lister(engine: PKIEngine, authority: str, usage: str = CRL_SIGNING) -> Lister | None:
+    """Find a signer for `usage` among a CA's issuers, preferring the default issuer."""
+    known = engine.issuers()
+    for name in sorted(known.names, key=lambda name: name != known.default):
+        issuer = engine.issuer(name)
+        if issuer.authority == authority and issuer.stored.key and usage in issuer.stored.usage:
+            return lister_of(engine, name, usage)
+    return None
+
+
+def authorities(engine: PKIEngine) -> dict[str, OpenIssuer]:
+    """Map each CA whose key is in the mount to one of its issuers."""
+    found = (engine.issuer(name) for name in engine.issuers().names)
+    return {issuer.authority: issuer for issuer in found if issuer.stored.key}
+
+
+# --- building CRLs
+
+
+async def publish_missing(engine: PKIEngine) -> None:
+    """Build the first CRL of each CA that has none. Call this after adding an issuer or a key."""
+    for authority in authorities(engine):
+        if head_of(engine, authority) is None and find_lister(engine, authority) is not None:
+            await publish(engine, authority)
+
+
+async def publish_with(engine: PKIEngine, authority: str, key: str) -> None:
+    """Rebuild the CRL if the entry at `key` is still pending. Concurrent callers share one rebuild."""
+    async with engine.publishing:
+        if engine.view.index_of(key):
+            await publish(engine, authority)
+
+
+async def publish(engine: PKIEngine, authority: str) -> None:
+    """Rebuild a CA's complete CRL and reset its delta CRL. Raise BadRequest if no issuer may sign it."""
+    lister = find_lister(engine, authority)
+    if lister is None:
+        raise BadRequest(f"{NO_SIGNER}: {authority}")
+    conflicts = 0
+    while not (is_whole := await _try_rebuild_crl(engine, authority, lister)):
+        conflicts += is_whole is None
+        if conflicts == _CONFLICTS_MAX:
+            raise Unavailable("other revocation lists were made at the same time, again and again; try again later")
+
+
+async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: Lister) -> bool | None:
+    """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
+    folder, config, now = f"{LISTS}{authority}/", engine.list_config(), engine.now()
+    before = head_of(engine, authority)
+    waiting = [] if config.disable else engine.view.walk(folder + "new", limit=NEW_MAX)
+    taken = _select_first_weeks(waiting)
+    changed, sizes = _append_entries(engine, authority, before, taken)
+    over = _find_expired_weeks(before) - {name.partition("/")[0] for name in taken}
+    parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in over)
+    number = _compute_next_crl_number(engine, authority, before)
+    ends = now + int(parse_duration(config.expiry))
+    frame = await engine.run(lister.signer.private, make_frame, lister.signer, lister.way, number, (now, ends))
+    length = 0 if config.disable else sum(size for _, size in parts)
+    signing = Signing(lister.signer, lister.way)
+    signing.update(opening(frame, length))
+    for at, (key, size) in enumerate(() if config.disable else parts):
+        signing.update((changed.get(key) or _read_part(engine, authority, key))[:size])
+        if at % _PARTS_A_TURN == _PARTS_A_TURN - 1:
+            await asyncio.sleep(0)
+    signing.update(frame.after)
+    signature = await engine.run(lister.signer.private, signing.sign)
+    start, end = whole_opening(frame, length, signature)
+    head = ListHead(
+        number=number, made=now, ends=ends, opening=start, closing=end, parts=parts, is_disabled=config.disable
+    )
+    delta = await _sign_empty_delta(engine, lister, head) if config.enable_delta else None
+    with engine.view.transaction() as tx:
+        if tx.get_checked(folder + "head", records.decode_head) != before:
+            return None
+        for key, content in changed.items():
+            tx.put(f"{folder}part/{key}", content)
+        for key in taken:
+            tx.delete(f"{folder}new/{key}")
+        for key in sizes.keys() - dict(parts).keys():
+            tx.delete(f"{folder}part/{key}")
+        tx.put(folder + "head", records.encode(head))
+        if delta is not None:
+            tx.put(folder + "delta", records.encode(delta))
+        else:
+            tx.delete(folder + "delta")
+    await tx.commit()
+    return len(taken) == len(waiting) < NEW_MAX
+
+
+def _select_first_weeks(names: list[str]) -> list[str]:
+    """Select the pending entries of the first `WEEKS_MAX` weeks. `names` is sorted by week."""
+    weeks = list(dict.fromkeys(name.partition("/")[0] for name in names))
+    return names if len(weeks) <= WEEKS_MAX else [name for name in names if name < weeks[WEEKS_MAX]]
+
+
+def _compute_next_crl_number(engine: PKIEngine, authority: str, head: ListHead | None) -> int:
+    """Return the next CRL number. Complete and delta CRLs share one sequence (RFC 5280, section 5.2.3)."""
+    delta = delta_of(engine, authority)
+    return 1 + max(0 if head is None else head.number, 0 if delta is None else delta.number)
+
+
+def _find_expired_weeks(head: ListHead | None) -> set[str]:
+    """Return the weeks that had already passed when the last CRL was built.
+
+    An entry must remain until it has appeared on a CRL issued after its certificate expired (RFC 5280, section 3.3).
+    The caller therefore keeps a week for one more CRL if it receives new entries.
+    """
+    if head is None or head.is_disabled:
+        return set()
+    weeks = {key.partition("/")[0] for key, _ in head.parts}
+    return {week for week in weeks if (int(week, 16) + 1) * WEEK_SECONDS <= head.made}
+
+
+def _append_entries(
+    engine: PKIEngine, authority: str, head: ListHead | None, taken: list[str]
+) -> tuple[dict[str, bytes], dict[str, int]]:
+    """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
+    sizes = {} if head is None else dict(head.parts)
+    grown: dict[str, bytearray] = {}
+    last: dict[str, int] = {}
+    for key in sizes:
+        week, _, number = key.partition("/")
+        last[week] = max(last.get(week, 0), int(number, 16))
+    for name in taken:
+        week = name.partition("/")[0]
+        key = f"{week}/{last.setdefault(week, 0):04x}"
+        if sizes.get(key, 0) >= PART_BYTES_MAX:
+            last[week] += 1
+            key = f"{week}/{last[week]:04x}"
+        if key not in grown:
+            grown[key] = bytearray(_read_part(engine, authority, key)[: sizes.get(key, 0)])
+        grown[key] += engine.view.get(f"{LISTS}{authority}/new/{name}") or b""
+        sizes[key] = len(grown[key])
+    return {key: bytes(content) for key, content in grown.items()}, sizes
+
+
+async def publish_delta(engine: PKIEngine, authority: str) -> None:
+    """Sign a delta CRL with the revocations since the complete CRL, or rebuild that one if there are too many."""
+    async with engine.publishing:  # concurrent delta CRLs would get the same number
+        folder, now = f"{LISTS}{authority}/", engine.now()
+        head, lister = head_of(engine, authority), find_lister(engine, authority)
+        names = engine.view.walk(folder + "new", limit=DELTA_ENTRIES_MAX)
+        if head is None or lister is None or len(names) >= DELTA_ENTRIES_MAX:
+            await publish(engine, authority)
+            return
+        number = _compute_next_crl_number(engine, authority, head)
+        entries = tuple(engine.view.get(f"{folder}new/{name}") or b"" for name in names)
+        validity = now, now + int(parse_duration(engine.list_config().expiry))
+        delta = await engine.run(lister.signer.private, _sign_delta, lister, head.number, number, validity, entries)
+        with engine.view.transaction() as tx:
+            if tx.get_checked(folder + "head", records.decode_head) == head:
+                tx.put(folder + "delta", records.encode(delta))
+        await tx.commit()
+
+
+async def _sign_empty_delta(engine: PKIEngine, lister: Lister, head: ListHead) -> Delta:
+    """Sign the delta CRL that goes with a new complete CRL. Both have the same number (RFC 5280, section 5.2.3)."""
+    validity = head.made, head.ends
+    return await engine.run(lister.signer.private, _sign_delta, lister, head.number, head.number, validity, ())
+
+
+def _sign_delta(lister: Lister, base: int, number: int, validity: tuple[int, int], entries: tuple[bytes, ...]) -> Delta:
+    frame = make_frame(lister.signer, lister.way, number, validity, base)
+    signed = whole_list(lister.signer, lister.way, frame, entries)
+    return Delta(number=number, made=validity[0], ends=validity[1], list=signed)
+
+
+async def keep_current(engine: PKIEngine) -> None:
+    """Rebuild CRLs that expire soon and delta CRLs that are due. Runs about once a minute on the active node.
+
+    Also rebuild a CRL that lacks an entry because the node that handled the revocation stopped before the rebuild.
+    """
+    config, now = engine.list_config(), engine.now()
+    grace = parse_duration(config.auto_rebuild_grace_period)
+    expiry = parse_duration(config.expiry)
+    for authority in authorities(engine):
+        await asyncio.sleep(0)  # each CA scans all issuers
+        if find_lister(engine, authority) is None:
+            continue
+        head, delta = head_of(engine, authority), delta_of(engine, authority)
+        is_by_time = config.auto_rebuild or config.disable
+        lacks_some = not is_by_time and bool(engine.view.walk(f"{LISTS}{authority}/new", limit=1))
+        if head is None or lacks_some or head.ends - now < min(grace, expiry / 2):
+            await publish(engine, authority)
+        elif config.enable_delta and (
+            delta is None or now - delta.made >= parse_duration(config.delta_rebuild_interval)
+        ):
+            await publish_delta(engine, authority)

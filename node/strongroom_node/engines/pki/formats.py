@@ -1,0 +1,65 @@
+"""Formatting of certificates, chains and keys for responses: PEM, PEM bundle or DER."""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from strongroom_node.engines.pki.engine import OpenIssuer, PKIEngine
+from strongroom_node.engines.pki.x509.serials import serial_text
+from strongroom_node.engines.pki.x509.signer import Issued
+from strongroom_node.sdk.certificates import Block, encode_pem
+from strongroom_node.sdk.encoding import encode_base64
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Field, Text
+
+FORMATS: Final = ("pem", "der", "pem_bundle")
+FIELDS: Final[dict[str, Field]] = {
+    "format": Text("How certificates are shown: pem, der, or pem_bundle for one text with all.", default="pem"),
+    "private_key_format": Text("How the private key is shown: der for its type's own form, or pkcs8.", default="der"),
+}
+
+
+def check_format(form: str) -> str:
+    """Return the format name, or raise BadRequest if it is unknown."""
+    if form not in FORMATS:
+        raise BadRequest('the "format" path parameter must be "pem", "der", or "pem_bundle"')
+    return form
+
+
+def chain_of(engine: PKIEngine, issuer: OpenIssuer) -> list[str]:
+    """Return the chain from an issuer up to its root, in PEM."""
+    return texts_of(engine.way(issuer))
+
+
+def texts_of(way: Sequence[OpenIssuer], *, without_roots: bool = False) -> list[str]:
+    """Return the certificates of the issuers in PEM, optionally without roots."""
+    return [each.text for each in way if not (without_roots and each.certificate.subject == each.certificate.issuer)]
+
+
+def certificate_data(made: Issued, issuing: str, chain: Sequence[str], form: str) -> dict[str, Any]:
+    """Build the response data for a certificate, its issuer and its chain.
+
+    With `pem_bundle`, the chain is also appended to `certificate`.
+    """
+    own = encode_pem("CERTIFICATE", made.der)
+    if form == "der":
+        own, issuing, chain = as_der(own), as_der(issuing), [as_der(text) for text in chain]
+    return {
+        "certificate": "\n".join([own, *chain]) if form == "pem_bundle" else own,
+        "issuing_ca": issuing,
+        **({"ca_chain": list(chain)} if chain else {}),
+        "serial_number": serial_text(made.serial),
+        "expiration": made.ends,
+    }
+
+
+def as_der(text: str) -> str:
+    """Strip the header, footer and line breaks from PEM, which leaves the base64 of the DER."""
+    return "".join(text.splitlines()[1:-1])
+
+
+def add_private_key(data: dict[str, Any], block: Block, kind: str, form: str) -> None:
+    """Add a private key to the response data, and also to the start of a PEM bundle."""
+    data["private_key"] = encode_base64(block.der) if form == "der" else encode_pem(*block)
+    data["private_key_type"] = kind
+    if form == "pem_bundle":
+        data["certificate"] = f"{data['private_key']}\n{data['certificate']}"

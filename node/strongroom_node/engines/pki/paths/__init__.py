@@ -1,0 +1,1 @@
+"""The API of a PKI mount: one module for each group of routes."""

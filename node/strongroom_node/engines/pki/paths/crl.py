@@ -1,0 +1,308 @@
+"""The unauthenticated CRL endpoints, CRL rotation and the CRL configuration."""
+
+from collections.abc import AsyncIterator, Iterable
+from typing import Any, Final
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.conditional import answer
+from strongroom_node.engines.pki.crl_publisher import (
+    authorities,
+    find_delta,
+    find_lister,
+    head_of,
+    pieces,
+    publish,
+    publish_delta,
+)
+from strongroom_node.engines.pki.engine import LIST_CONFIG, PKIEngine
+from strongroom_node.engines.pki.ignored_settings import warn_of_inert_settings
+from strongroom_node.engines.pki.records import ListConfig, ListHead
+from strongroom_node.sdk.certificates import encode_pem
+from strongroom_node.sdk.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
+from strongroom_node.sdk.fields import Bool, Field, Int, Text
+from strongroom_node.sdk.path import Handler, Path
+from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import EncodedResponse, Response, Stream
+
+DER: Final = "application/pkix-crl"
+PEM: Final = "application/x-pem-file"
+LABEL: Final = "X509 CRL"
+WHOLE_BYTES_MAX: Final = 1 << 20
+"""Maximum size of a DER CRL that is sent from memory. Larger ones are streamed from the store."""
+TEXT_BYTES_MAX: Final = 16 << 20
+"""Maximum size of a CRL that is sent as PEM or JSON, which requires all of it in memory."""
+
+
+def _resolve_ca(engine: PKIEngine, request: Request) -> str:
+    """Return the ID of the CA of the URL's issuer or of the default issuer, or "" if there is no default."""
+    reference = request.fields.get("issuer_ref", "default")
+    if reference == "default" and not engine.issuers().default:
+        return ""
+    return engine.issuer(engine.find_issuer(reference)).authority
+
+
+def _compute_crl_size(head: ListHead) -> int:
+    entries = 0 if head.is_disabled else sum(size for _, size in head.parts)
+    return len(head.opening) + entries + len(head.closing)
+
+
+class _Pieces:
+    """A large CRL, streamed part by part. Parts are append-only, but a later CRL may delete them."""
+
+    def __init__(self, engine: PKIEngine, authority: str, head: ListHead) -> None:
+        self._left = _compute_crl_size(head)
+        self._pieces = pieces(engine, authority, head)
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        """Yield the parts in order. Raise Unavailable if one was deleted during the transfer."""
+        for piece in self._pieces:
+            self._left -= len(piece)
+            yield piece
+        if self._left:
+            raise Unavailable("the revocation list was replaced while it was sent")
+
+    def close(self) -> None:
+        """Do nothing: the stream holds no resources."""
+
+
+async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
+    """Return the delta CRL in DER, or b"" if the issuer has no CRL."""
+    delta = await find_delta(engine, _resolve_ca(engine, request))
+    return b"" if delta is None else delta.list
+
+
+def _load_complete(engine: PKIEngine, request: Request) -> bytes:
+    """Return the complete CRL in DER, or b"" if there is none. Raise BadRequest if it is too large to buffer."""
+    authority = _resolve_ca(engine, request)
+    head = head_of(engine, authority) if authority else None
+    if head is None:
+        return b""
+    if _compute_crl_size(head) > TEXT_BYTES_MAX:
+        raise BadRequest(f"the revocation list has more than {TEXT_BYTES_MAX} bytes: fetch it in DER")
+    return b"".join(pieces(engine, authority, head))
+
+
+async def read_der(engine: PKIEngine, request: Request) -> Response | None:
+    """Return the complete CRL in DER."""
+    authority = _resolve_ca(engine, request)
+    head = head_of(engine, authority) if authority else None
+    if head is not None and _compute_crl_size(head) > WHOLE_BYTES_MAX:
+        return answer(engine, request, (authority, head.number), lambda: Stream(_Pieces(engine, authority, head), DER))
+    return _serve_complete(engine, request, DER)
+
+
+async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
+    """Return the complete CRL in PEM."""
+    return _serve_complete(engine, request, PEM)
+
+
+async def read_json(engine: PKIEngine, request: Request) -> Response | None:
+    """Return the complete CRL as PEM in a JSON response."""
+    return _build_json_response(_load_complete(engine, request))
+
+
+async def read_delta_der(engine: PKIEngine, request: Request) -> Response | None:
+    """Return the delta CRL, with the revocations since the complete CRL, in DER."""
+    return await _serve_delta(engine, request, DER)
+
+
+async def read_delta_pem(engine: PKIEngine, request: Request) -> Response | None:
+    """Return the delta CRL in PEM."""
+    return await _serve_delta(engine, request, PEM)
+
+
+async def read_delta_json(engine: PKIEngine, request: Request) -> Response | None:
+    """Return the delta CRL as PEM in a JSON response."""
+    return _build_json_response(await _load_delta(engine, request))
+
+
+async def read_text(engine: PKIEngine, request: Request) -> Response | None:
+    """Return an issuer's complete CRL as PEM in a JSON response."""
+    return _describe_issuer_crl(request, _load_complete(engine, request))
+
+
+async def read_delta_text(engine: PKIEngine, request: Request) -> Response | None:
+    """Return an issuer's delta CRL as PEM in a JSON response."""
+    return _describe_issuer_crl(request, await _load_delta(engine, request))
+
+
+def _describe_issuer_crl(request: Request, der: bytes) -> Response:
+    """Raise NotFound if there is no CRL. `vault pki health-check` skips such an issuer, but fails on empty PEM."""
+    if not der:
+        raise NotFound(
+            f"unable to find CRL for issuer: {request.fields['issuer_ref'][:64]}; an issuer needs its key and the "
+            "usage crl-signing"
+        )
+    return Response(data={"crl": _encode_pem(der).decode()})
+
+
+def _encode_pem(der: bytes) -> bytes:
+    return encode_pem(LABEL, der).encode() if der else b""
+
+
+def _serve_complete(engine: PKIEngine, request: Request, content_type: str) -> Response:
+    authority = _resolve_ca(engine, request)
+    head = head_of(engine, authority) if authority else None
+    version = authority, 0 if head is None else head.number
+    return answer(engine, request, version, lambda: _encode_file(_load_complete(engine, request), content_type))
+
+
+async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -> Response:
+    authority = _resolve_ca(engine, request)
+    delta = await find_delta(engine, authority)
+    number, der = (0, b"") if delta is None else (delta.number, delta.list)
+    return answer(engine, request, (authority, number), lambda: _encode_file(der, content_type))
+
+
+def _encode_file(der: bytes, content_type: str) -> EncodedResponse:
+    return EncodedResponse(200 if der else 204, _encode_pem(der) if content_type == PEM else der, content_type)
+
+
+def _build_json_response(der: bytes) -> Response:
+    return Response(
+        data={"certificate": _encode_pem(der).decode(), "revocation_time": 0, "revocation_time_rfc3339": ""}
+    )
+
+
+# --- settings
+
+
+async def rotate(engine: PKIEngine, _request: Request) -> Response | None:
+    """Rebuild all complete CRLs."""
+    return await _rebuild_crls(engine, delta=False)
+
+
+async def rotate_delta(engine: PKIEngine, _request: Request) -> Response | None:
+    """Rebuild all delta CRLs."""
+    if not engine.list_config().enable_delta:
+        return Response(
+            data={"success": True},
+            warnings=["requested rebuild of delta CRL when delta CRL is not enabled; this is a no-op"],
+        )
+    return await _rebuild_crls(engine, delta=True)
+
+
+async def _rebuild_crls(engine: PKIEngine, *, delta: bool) -> Response:
+    response = Response(data={"success": True})
+    for authority, issuer in authorities(engine).items():
+        if find_lister(engine, authority) is None:
+            response.warn(f"no issuer of {issuer.certificate.subject} may sign revocation lists")
+        else:
+            await (publish_delta if delta else publish)(engine, authority)
+    return response
+
+
+async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
+    """Return the CRL configuration."""
+    return Response(data=records.shown(engine.list_config()))
+
+
+async def write_config(engine: PKIEngine, request: Request) -> Response | None:
+    """Update the CRL settings that the request provides, and rebuild the CRLs if the change affects them."""
+    before = engine.list_config()
+    after = await LIST_CONFIG.change(engine, request, _apply_request)
+    response = Response(data=records.shown(after), warnings=warn_of_inert_settings(request, after, _INERT))
+    if (before.disable, before.enable_delta) != (after.disable, after.enable_delta) or (
+        before.auto_rebuild and not after.auto_rebuild
+    ):
+        response.warnings += (await _rebuild_crls(engine, delta=False)).warnings
+    return response
+
+
+def _apply_request(before: ListConfig | None, request: Request) -> ListConfig:
+    before = before or ListConfig()
+    limit = request.get("max_crl_entries", 0)  # as in Vault, invalid values leave the setting unchanged
+    return checked(
+        apply_request_fields(
+            before, request, max_crl_entries=limit if limit > 0 or limit == -1 else before.max_crl_entries
+        )
+    )
+
+
+def checked(config: ListConfig) -> ListConfig:
+    """Validate the CRL configuration and return it. Raises BadRequest."""
+    seconds = {
+        name: _parse_seconds(name, getattr(config, name))
+        for name in ("expiry", "ocsp_expiry", "auto_rebuild_grace_period", "delta_rebuild_interval")
+    }
+    if seconds["expiry"] < 1:
+        raise BadRequest("expiry must be at least a second")
+    if config.auto_rebuild and seconds["auto_rebuild_grace_period"] >= seconds["expiry"]:
+        raise BadRequest(
+            f"CRL auto-rebuilding grace period ({config.auto_rebuild_grace_period}) must be strictly shorter than CRL "
+            f"expiry ({config.expiry}) value when auto-rebuilding of CRLs is enabled"
+        )
+    if config.enable_delta and seconds["delta_rebuild_interval"] >= seconds["expiry"]:
+        raise BadRequest(
+            f"CRL delta rebuild window ({config.delta_rebuild_interval}) must be strictly shorter than CRL expiry "
+            f"({config.expiry}) value when delta CRLs are enabled"
+        )
+    if config.enable_delta and not config.auto_rebuild:
+        raise BadRequest(
+            "Delta CRLs cannot be enabled when auto rebuilding is disabled as the complete CRL is always regenerated!"
+        )
+    return config
+
+
+def _parse_seconds(name: str, text: str) -> float:
+    try:
+        seconds = parse_duration(text)
+    except DurationInvalid as error:
+        raise BadRequest(f"given {name} could not be decoded: {error}") from None
+    if seconds < 0:
+        raise BadRequest(f"{name} must be greater than or equal to 0 got: {text}")
+    return seconds
+
+
+_ONE_CRL: Final = "all nodes of a cluster share one CRL, and there is no replication between clusters"
+_INERT: Final = {
+    "max_crl_entries": "a CRL is stored in parts, so it may have any size and never blocks a revocation",
+    **dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), _ONE_CRL),
+}
+_CONFIG: Final[dict[str, Field]] = {
+    "expiry": Text("How long a list is good."),
+    "disable": Bool("Whether lists are empty."),
+    "auto_rebuild": Bool("Whether lists are made by time; otherwise each revocation waits for one."),
+    "auto_rebuild_grace_period": Text("How long before its end a list is made anew."),
+    "enable_delta": Bool("Whether the latest changes have a list of their own."),
+    "delta_rebuild_interval": Text("How often that is made."),
+    "allow_expired_cert_revocation": Bool("Whether certificates that have ended can be revoked."),
+    "ocsp_disable": Bool("Whether OCSP is off."),
+    "ocsp_expiry": Text("How long an OCSP answer is good."),
+    **{
+        name: (Int if name == "max_crl_entries" else Bool)(f"Stored, but without effect: {reason}.")
+        for name, reason in _INERT.items()
+    },
+}
+
+
+def _build_paths() -> Iterable[Path]:
+    issuer: dict[str, Any] = {"issuer_ref": Text("`default`, or the issuer's id or name.")}
+    complete: dict[str, Handler] = {"": read_der, "/pem": read_pem}
+    delta: dict[str, Handler] = {"": read_delta_der, "/pem": read_delta_pem}
+    for prefix, fields in (("", {}), ("issuer/{issuer_ref}/", issuer)):
+        for folder in ("crl", "unified-crl"):
+            for part, handlers in (("", complete), ("/delta", delta)):
+                # As in Vault, an issuer's bare CRL path returns JSON, while the mount's returns DER.
+                more = {"": read_text if part == "" else read_delta_text, "/der": handlers[""]} if prefix else {}
+                for ending, handler in {**handlers, **more}.items():
+                    yield Path(
+                        f"{prefix}{folder}{part}{ending}",
+                        fields=fields,
+                        read=handler,
+                        unauthenticated=True,
+                        help="Fetch a revocation list.",
+                    )
+    for name, json, files in (("crl", read_json, complete), ("delta-crl", read_delta_json, delta)):
+        for ending, handler in {"": json, "/raw": files[""], "/raw/pem": files["/pem"]}.items():
+            yield Path(f"cert/{name}{ending}", read=handler, unauthenticated=True, help="Read a revocation list.")
+
+
+PATHS = (
+    Path("crl/rotate", read=rotate, help="Make the revocation lists anew."),
+    Path("crl/rotate-delta", read=rotate_delta, help="Make the lists of latest changes anew."),
+    Path("config/crl", fields=_CONFIG, read=read_config, update=write_config, help="Read and set how lists are made."),
+    *_build_paths(),
+)

@@ -1,0 +1,157 @@
+"""Unauthenticated endpoints for CA certificates, their chains, and certificates by serial number."""
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.conditional import answer
+from strongroom_node.engines.pki.crl_publisher import REVOKED
+from strongroom_node.engines.pki.engine import CERTIFICATES, OpenIssuer, PKIEngine
+from strongroom_node.engines.pki.formats import chain_of
+from strongroom_node.engines.pki.paths.revoke import revocation
+from strongroom_node.engines.pki.x509.serials import read_serial, serial_key
+from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
+from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import EncodedResponse, Response
+
+DER: Final = "application/pkix-cert"
+PEM: Final = "application/pem-certificate-chain"
+
+
+def _find_default_issuer(engine: PKIEngine) -> OpenIssuer | None:
+    found = engine.issuers().default
+    return engine.issuer(found) if found else None
+
+
+def _get_default_issuer_pem(engine: PKIEngine) -> str:
+    issuer = _find_default_issuer(engine)
+    return "" if issuer is None else issuer.text
+
+
+def _build_raw_response(text: str | None, kind: str) -> EncodedResponse:
+    """Build a raw response. Empty content gives 204, which scripts that wait for a CA expect."""
+    if not text:
+        return EncodedResponse(204, content_type=kind)
+    return EncodedResponse(200, parse_pem_blocks(text)[0].der if kind == DER else text.encode(), kind)
+
+
+async def read_der(engine: PKIEngine, request: Request) -> Response | None:
+    """Return the default issuer's certificate in DER."""
+    text = _get_default_issuer_pem(engine)
+    return answer(engine, request, text, lambda: _build_raw_response(text, DER))
+
+
+async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
+    """Return the default issuer's certificate in PEM."""
+    text = _get_default_issuer_pem(engine)
+    return answer(engine, request, text, lambda: _build_raw_response(text, PEM))
+
+
+async def read_chain(engine: PKIEngine, request: Request) -> Response | None:
+    """Return the default issuer's chain in PEM."""
+    issuer = _find_default_issuer(engine)
+    text = "" if issuer is None else "\n".join(chain_of(engine, issuer))
+    return answer(engine, request, text, lambda: EncodedResponse(200 if text else 204, text.encode(), DER))
+
+
+def _build_json_response(certificate: str, **more: Any) -> Response:
+    return Response(data={"certificate": certificate, "revocation_time": 0, "revocation_time_rfc3339": "", **more})
+
+
+async def read_json(engine: PKIEngine, _request: Request) -> Response | None:
+    """Return the default issuer's certificate in a JSON response."""
+    return _build_json_response(_require_default_issuer(engine).text)
+
+
+async def read_chain_json(engine: PKIEngine, _request: Request) -> Response | None:
+    """Return the default issuer's chain in a JSON response."""
+    text = "\n".join(chain_of(engine, _require_default_issuer(engine)))
+    return _build_json_response(text, ca_chain=text)
+
+
+def _require_default_issuer(engine: PKIEngine) -> OpenIssuer:
+    return engine.issuer(engine.find_issuer("default"))
+
+
+def _find_certificate_pem(engine: PKIEngine, request: Request) -> str | None:
+    """Return the stored certificate with the request's serial number in PEM, or None."""
+    serial = read_serial(request.fields["serial"])
+    packed = None if serial is None else engine.view.get(CERTIFICATES + serial_key(serial))
+    return None if packed is None else encode_pem("CERTIFICATE", records.decode_certificate(packed).certificate)
+
+
+async def read_certificate(engine: PKIEngine, request: Request) -> Response | None:
+    """Return a certificate and its revocation status by serial number."""
+    text = _find_certificate_pem(engine, request)
+    if text is None:
+        return None
+    serial = serial_key(read_serial(request.fields["serial"]) or 0)
+    known = engine.view.get_checked(REVOKED + serial, records.decode_revoked)
+    return (
+        _build_json_response(text)
+        if known is None
+        else _build_json_response(text, **revocation(known), issuer_id=known.issuer)
+    )
+
+
+async def read_certificate_der(engine: PKIEngine, request: Request) -> Response | None:
+    """Return a certificate by serial number, in DER."""
+    return Response(raw=_build_raw_response(_find_certificate_pem(engine, request), DER))
+
+
+async def read_certificate_pem(engine: PKIEngine, request: Request) -> Response | None:
+    """Return a certificate by serial number, in PEM."""
+    return Response(raw=_build_raw_response(_find_certificate_pem(engine, request), PEM))
+
+
+async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
+    """Return an issuer's certificate and chain in a JSON response."""
+    name = engine.find_issuer(request.fields["issuer_ref"])
+    issuer = engine.issuer(name)
+    chain = [text + "\n" for text in chain_of(engine, issuer)]
+    return Response(
+        data={
+            "certificate": issuer.text + "\n",
+            "ca_chain": chain,
+            "issuer_id": name,
+            "issuer_name": engine.issuers().names.get(name, ""),
+        }
+    )
+
+
+async def read_issuer_der(engine: PKIEngine, request: Request) -> Response | None:
+    """Return an issuer's certificate in DER."""
+    text = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).text
+    return answer(engine, request, text, lambda: _build_raw_response(text, DER))
+
+
+async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | None:
+    """Return an issuer's certificate in PEM."""
+    text = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).text
+    return answer(engine, request, text, lambda: _build_raw_response(text, PEM))
+
+
+def _build_paths() -> Iterable[Path]:
+    issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.")}
+    serial = {"serial": Text("Serial number in hexadecimal digits, with colons, dashes or without.")}
+    for pattern, handler, fields, text in (
+        ("ca", read_der, {}, "Fetch the default issuer's certificate in DER."),
+        ("ca/pem", read_pem, {}, "Fetch the default issuer's certificate in PEM."),
+        ("ca_chain", read_chain, {}, "Fetch the default issuer's chain in PEM."),
+        ("cert/ca", read_json, {}, "Read the default issuer's certificate."),
+        ("cert/ca/raw", read_der, {}, "Fetch the default issuer's certificate in DER."),
+        ("cert/ca/raw/pem", read_pem, {}, "Fetch the default issuer's certificate in PEM."),
+        ("cert/ca_chain", read_chain_json, {}, "Read the default issuer's chain."),
+        ("cert/{serial}", read_certificate, serial, "Read a certificate."),
+        ("cert/{serial}/raw", read_certificate_der, serial, "Fetch a certificate in DER."),
+        ("cert/{serial}/raw/pem", read_certificate_pem, serial, "Fetch a certificate in PEM."),
+        ("issuer/{issuer_ref}/json", read_issuer_json, issuer, "Read an issuer's certificate and chain."),
+        ("issuer/{issuer_ref}/der", read_issuer_der, issuer, "Fetch an issuer's certificate in DER."),
+        ("issuer/{issuer_ref}/pem", read_issuer_pem, issuer, "Fetch an issuer's certificate in PEM."),
+    ):
+        yield Path(pattern, fields=fields, read=handler, unauthenticated=True, help=text)
+
+
+PATHS = tuple(_build_paths())

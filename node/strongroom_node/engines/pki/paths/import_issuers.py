@@ -1,0 +1,132 @@
+"""Import of CA certificates and keys from PEM."""
+
+from typing import Final
+
+from strongroom_node.engines.pki.crl_publisher import publish_missing
+from strongroom_node.engines.pki.engine import PKIEngine, open_issuer
+from strongroom_node.engines.pki.issuer_store import add_issuers, add_keys, crl_sign_warnings, verify_signatures
+from strongroom_node.engines.pki.paths.urls import MISSING
+from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, describe_label, explain_missing_pem, pem_text
+from strongroom_node.engines.pki.x509 import keypair
+from strongroom_node.engines.pki.x509.certificate import Certificate, parse_certificate
+from strongroom_node.engines.pki.x509.der import DERInvalid
+from strongroom_node.engines.pki.x509.keypair import Private
+from strongroom_node.sdk.certificates import Block, encode_pem, parse_pem_blocks
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_storage.crypto.entropy import random_uuid
+
+BUNDLE_BYTES_MAX: Final = 1 << 20
+PARTS_MAX: Final = 64
+"""Certificates and keys of one bundle; validating a key takes one signature, up to 40 ms in a thread."""
+
+_IMPORTED: Final = "data for import"
+_IGNORED_LABELS: Final = ("CRL", "X509 CRL", "EC PARAMETERS", "EC PARAMS")
+
+
+def read_bundle(text: str) -> tuple[list[Certificate], list[Private]]:
+    """Parse a PEM bundle into CA certificates and private keys. Raises BadRequest."""
+    if len(text) > BUNDLE_BYTES_MAX:
+        raise BadRequest(f"the bundle is larger than {BUNDLE_BYTES_MAX} bytes")
+    try:
+        blocks = [block for block in parse_pem_blocks(text) if block.label not in _IGNORED_LABELS]
+    except ValueError:
+        cause = explain_missing_pem(text, "the bundle")
+        raise BadRequest(f"error when parsing the bundle: invalid PEM data: {cause}") from None
+    if not 0 < len(blocks) <= PARTS_MAX:
+        raise BadRequest(f"a bundle has 1 to {PARTS_MAX} certificates and keys, not {len(blocks)}")
+    certificates = [
+        _read_ca_certificate(number, block) for number, block in enumerate(blocks) if _is_certificate(block)
+    ]
+    return certificates, [keypair.read_private(block) for block in blocks if not _is_certificate(block)]
+
+
+def _is_certificate(block: Block) -> bool:
+    if block.label in CERTIFICATE_LABELS:
+        return True
+    if block.label in keypair.PRIVATE_LABELS:
+        return False
+    if block.label == "ENCRYPTED PRIVATE KEY":
+        raise BadRequest("the bundle has a private key that is encrypted with a password; decrypt it first")
+    raise BadRequest(
+        "the bundle has a part that is neither a certificate nor a private key: "
+        f"{describe_label(block.label) or 'a block'} ({block.label})"
+    )
+
+
+def _read_ca_certificate(number: int, block: Block) -> Certificate:
+    try:
+        certificate = parse_certificate(block.der)
+        keypair.kind_of(certificate.public_key())
+    except DERInvalid as error:
+        raise BadRequest(f"Error parsing issuer {number}: {str(error)[:200]}") from None
+    if not certificate.is_ca:
+        pem = encode_pem("CERTIFICATE", block.der)
+        raise BadRequest(f"Error parsing issuer {number}: Refusing to import non-CA certificate\n{pem}\n")
+    return certificate
+
+
+async def bring(engine: PKIEngine, request: Request) -> Response | None:
+    """Import certificates and keys."""
+    return await _import_bundle(engine, pem_text(request, "pem_bundle", _IMPORTED), with_keys=True)
+
+
+async def bring_certificates(engine: PKIEngine, request: Request) -> Response | None:
+    """Import certificates only."""
+    return await _import_bundle(engine, pem_text(request, "pem_bundle", _IMPORTED), with_keys=False)
+
+
+async def set_signed(engine: PKIEngine, request: Request) -> Response | None:
+    """Import the certificate that another CA issued for this mount's CSR."""
+    return await _import_bundle(engine, pem_text(request, "certificate", _IMPORTED), with_keys=False)
+
+
+async def _import_bundle(engine: PKIEngine, text: str, *, with_keys: bool) -> Response:
+    engine.require_active()
+    certificates, privates = await engine.system.run_long(read_bundle, text)
+    if privates and not with_keys:
+        raise BadRequest("private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle")
+    added = {random_uuid(): certificate for certificate in certificates}
+    verified = await verify_signatures(engine, added)
+    with engine.view.transaction() as tx:
+        keys = add_keys(tx, privates)
+        issuers = add_issuers(tx, added, verified)
+        mapping = {name: open_issuer(tx, name).stored.key for name in issuers}
+    await tx.commit()
+    await publish_missing(engine)
+    response = Response(
+        data={
+            "imported_issuers": [name for name, is_new in issuers.items() if is_new] or None,
+            "existing_issuers": [name for name, is_new in issuers.items() if not is_new] or None,
+            "imported_keys": [name for name, is_new in keys.items() if is_new] or None,
+            "existing_keys": [name for name, is_new in keys.items() if not is_new] or None,
+            "mapping": mapping,
+        }
+    )
+    response.warnings += crl_sign_warnings(engine, {*keys, *mapping.values()})
+    if engine.mount_addresses().is_empty:
+        response.warn(MISSING)
+    return response
+
+
+_BUNDLE: Final[dict[str, Field]] = {"pem_bundle": Text("Certificates and private keys in PEM.", secret=True)}
+
+PATHS = (
+    Path("config/ca", fields=_BUNDLE, update=bring, help="Import an authority."),
+    Path("issuers/import/bundle", fields=_BUNDLE, update=bring, help="Import certificates and keys."),
+    Path(
+        "issuers/import/cert",
+        fields={"pem_bundle": Text("Certificates in PEM.")},
+        update=bring_certificates,
+        help="Import certificates.",
+    ),
+    Path(
+        "intermediate/set-signed",
+        fields={"certificate": Text("Certificates in PEM: the one for this mount's key first, then its chain.")},
+        update=set_signed,
+        help="Import the signed certificate of an intermediate.",
+    ),
+)

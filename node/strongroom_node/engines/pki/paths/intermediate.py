@@ -1,0 +1,174 @@
+"""Sign other CAs: the CSRs of intermediates, and self-issued roots."""
+
+from typing import Final
+
+import msgspec
+from cryptography.x509.oid import ExtensionOID
+
+from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
+from strongroom_node.engines.pki.ca_profile import (
+    add_subject_key_id,
+    build_ca_contents,
+    build_ca_role,
+    keep_existing_subject,
+    list_ca_warnings,
+)
+from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, collect_names, load_csr
+from strongroom_node.engines.pki.engine import PKIEngine
+from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
+from strongroom_node.engines.pki.formats import certificate_data, check_format, texts_of
+from strongroom_node.engines.pki.inventory import entries_of, names_of, put_certificate
+from strongroom_node.engines.pki.issuance import Issuing, evaluate_role, require_issuing, select_issuer
+from strongroom_node.engines.pki.paths.root import list_issuer_certificates
+from strongroom_node.engines.pki.paths.urls import MISSING
+from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, select_block
+from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.role_policy import Allowed
+from strongroom_node.engines.pki.x509.certificate import Certificate, parse_certificate
+from strongroom_node.engines.pki.x509.csr import CSR
+from strongroom_node.engines.pki.x509.der import DERInvalid
+from strongroom_node.engines.pki.x509.keypair import kind_of, public_der
+from strongroom_node.engines.pki.x509.serials import new_serial
+from strongroom_node.engines.pki.x509.signer import SigningWay
+from strongroom_node.engines.pki.x509.template import ISSUER_EXTENSIONS, Contents, address_extensions
+from strongroom_node.sdk.certificates import encode_pem
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Field, Ignored, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+_NO_BELOW: Final = (
+    "Max path length of the signed certificate is zero. This certificate cannot be used to issue intermediate CA "
+    "certificates."
+)
+_OUTLIVES: Final = (
+    "The expiration time for the signed certificate is after the CA's expiration time. If the new certificate is not "
+    "treated as a root, validation paths with the certificate past the issuing CA's expiration time will fail."
+)
+_TRUNCATED: Final = "the signed intermediary CA certificate's notAfter was truncated to the issuer's notAfter"
+_CONSTRAINTS_NOT_COPIED: Final = "The CSR's name constraints were not copied, because use_csr_values is not set."
+_NAME_FIELDS: Final = ("common_name", "alt_names", "ip_sans", "uri_sans")
+"""Fields that have no effect with `use_csr_values`."""
+
+
+async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | None:
+    """Sign the CSR of an intermediate CA."""
+    form, csr = check_format(request.get("format")), await load_csr(engine, request.get("csr", ""))
+    by, role = await select_issuer(engine, request), build_ca_role(request)
+    issuer, verbatim = by.issuer, csr if request.get("use_csr_values", False) else None
+    if issuer.path_length == 0:
+        raise BadRequest("signing certificate has a max path length of zero, and cannot issue further CA certificates")
+    allowed = await _check_intermediate(engine, request, role, csr, by)
+    contents, path_length = await engine.system.run_blocking(
+        build_ca_contents, request, role, allowed, by.addresses, issuer.path_length, verbatim
+    )
+    if verbatim is None:
+        contents = keep_existing_subject(contents, csr.key, list_issuer_certificates(engine), csr)
+    add_subject_key_id(contents.extensions, request.get("skid", ""))
+    engine.require_active()
+    way = SigningWay(request.get("signature_bits"), request.get("use_pss", False))
+    made = await engine.follow(by.signer.private, by.signer.certificate(contents, new_serial(by.now), csr.key, way))
+    entries = entries_of(made, by.name, names_of(Certificate(made.der)))
+    with engine.view.transaction() as tx:
+        require_issuing(tx, by.name)
+        put_certificate(tx, entries)
+    await tx.commit()
+    data = certificate_data(made, issuer.text, texts_of(by.way), form)
+    own = certificate_data(made, issuer.text, (), "der" if form == "der" else "pem")["certificate"]
+    data["ca_chain"] = [own, *data["ca_chain"]]
+    unused = [name for name in _NAME_FIELDS if verbatim is not None and request.get(name)]
+    warnings = {
+        _OUTLIVES: contents.ends > issuer.ends,
+        _TRUNCATED: contents.ends == issuer.ends,
+        MISSING: by.addresses.is_empty,
+        _NO_BELOW: path_length == 0,
+        _CONSTRAINTS_NOT_COPIED: verbatim is None and ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
+        f"{', '.join(unused)} had no effect, because use_csr_values is set": bool(unused),
+    }
+    applicable = [text for text, applies in warnings.items() if applies]
+    return Response(data=data, warnings=[*applicable, *list_ca_warnings(request, role, allowed)])
+
+
+async def _check_intermediate(engine: PKIEngine, request: Request, role: Role, csr: CSR, by: Issuing) -> Allowed:
+    """Check the names and the validity period of an intermediate. Raises BadRequest."""
+    is_verbatim = bool(request.get("use_csr_values", False))
+    role = msgspec.structs.replace(role, use_csr_common_name=not request.get("common_name", ""))
+    asked = collect_names(request, role, csr, is_verbatim=is_verbatim)
+    asked = msgspec.structs.replace(asked, user_ids=tuple(request.get("user_ids", ())))  # as Vault: never the CSR's
+    if is_verbatim:
+        asked = msgspec.structs.replace(asked, names=(), addresses=(), uris=())
+    limits = engine.limits(by.issuer)
+    if limits.behavior != "always_enforce_err" and not request.get("enforce_leaf_not_after_behavior", False):
+        limits = msgspec.structs.replace(limits, behavior="truncate")
+    decision = await evaluate_role(engine, role, asked, "", limits, by.now)
+    if not isinstance(decision, Allowed):
+        raise BadRequest(*decision[0])
+    return decision
+
+
+async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | None:
+    """Cross-sign a root CA. Its subject, validity, key identifier and constraints are kept."""
+    root = await engine.system.run_blocking(_parse_root, request.get("certificate", ""))
+    by = await select_issuer(engine, request)
+    issuer = by.issuer
+    if request.get("require_matching_certificate_algorithms", False):
+        kinds = [kind_of(certificate.public_key()).type for certificate in (root, issuer.certificate)]
+        if kinds[0] != kinds[1]:
+            raise BadRequest(f"the certificate's key is of type {kinds[0]}, the issuer's of type {kinds[1]}")
+    copied = {oid: each.encode() for oid, each in root.extensions.items() if oid not in ISSUER_EXTENSIONS}
+    contents = Contents(
+        subject=root.subject.encoded,
+        begins=int(root.not_valid_before_utc.timestamp()),
+        ends=int(root.not_valid_after_utc.timestamp()),
+        extensions={**copied, **address_extensions(by.addresses)},
+    )
+    signing = by.signer.certificate(contents, root.serial_number, public_der(root.public_key()), SigningWay())
+    made = await engine.follow(by.signer.private, signing)
+    return Response(data={"certificate": encode_pem("CERTIFICATE", made.der), "issuing_ca": issuer.text})
+
+
+def _parse_root(text: str) -> Certificate:
+    error_text = "certificate could not be PEM-decoded"
+    block = select_block(text, "certificate", CERTIFICATE_LABELS, error_text)
+    try:
+        certificate = parse_certificate(block.der)
+        kind_of(certificate.public_key())
+    except DERInvalid as error:
+        raise BadRequest(f"{error_text}: {error}") from None
+    if not certificate.is_ca:
+        raise BadRequest("given certificate is not a CA certificate")
+    if certificate.subject != certificate.issuer:
+        raise BadRequest("given certificate is not self-issued")
+    return certificate
+
+
+_INTERMEDIATE: Final[dict[str, Field]] = {
+    **FIELDS,
+    **CA_FIELDS,
+    **FORMAT_FIELDS,
+    "csr": CSR_FIELD,
+    "skid": Text("Subject key identifier in hexadecimal, to match an existing certificate.", max_length=256),
+    "enforce_leaf_not_after_behavior": Bool(
+        "Whether the issuer's `leaf_not_after_behavior` applies. Otherwise the validity is truncated to the issuer's."
+    ),
+    "issuer_name": Ignored("the signed certificate is not imported; name the issuer on the mount that has its key"),
+    "use_csr_values": Bool("Whether subject and extensions are those of the CSR."),
+    "issuer_ref": Text("The issuer that signs: `default`, its id or its name.", default="default"),
+}
+_SELF_ISSUED: Final[dict[str, Field]] = {
+    "certificate": Text("The root in PEM.", required=True),
+    "require_matching_certificate_algorithms": Bool("Whether its key must be of the issuer's type."),
+    "issuer_ref": Text("The issuer that signs: `default`, its id or its name.", default="default"),
+}
+
+PATHS = (
+    *(
+        Path(pattern, fields=_INTERMEDIATE, update=sign_intermediate, help="Sign the CSR of an intermediate.")
+        for pattern in ("root/sign-intermediate", "issuer/{issuer_ref}/sign-intermediate")
+    ),
+    *(
+        Path(pattern, fields=_SELF_ISSUED, update=sign_self_issued, sudo=True, help="Sign a root of others.")
+        for pattern in ("root/sign-self-issued", "issuer/{issuer_ref}/sign-self-issued")
+    ),
+)

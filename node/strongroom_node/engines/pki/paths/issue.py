@@ -1,0 +1,317 @@
+"""Issuance of leaf certificates, for a generated key or for the key of a CSR."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+from cryptography.x509.oid import ExtensionOID
+
+from strongroom_node.engines.pki.batch import Steps
+from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, collect_names, filled_role, load_csr
+from strongroom_node.engines.pki.engine import ROLES, OpenIssuer, PKIEngine
+from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
+from strongroom_node.engines.pki.formats import add_private_key, certificate_data, check_format, texts_of
+from strongroom_node.engines.pki.issuance import Issuing, certify, evaluate_role, issuing_by, select_issuer
+from strongroom_node.engines.pki.paths.keys import make_key
+from strongroom_node.engines.pki.paths.revoke import LEASE
+from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.role_policy import Allowed, KeyKind, is_expensive
+from strongroom_node.engines.pki.x509 import keypair
+from strongroom_node.engines.pki.x509.csr import CSR
+from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints
+from strongroom_node.engines.pki.x509.template import list_unknown_usages
+from strongroom_node.engines.pki.x509.validity import Refusal, shown_moment
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, StringList, Text
+from strongroom_node.sdk.intents import Write
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, Secret
+
+REFUSALS_MAX: Final = 20
+_OVERRIDDEN_BY_CSR: Final = {
+    "common_name": "use_csr_common_name",
+    "alt_names": "use_csr_sans",
+    "ip_sans": "use_csr_sans",
+    "uri_sans": "use_csr_sans",
+}
+
+
+async def issue(engine: PKIEngine, request: Request) -> Response | None:
+    """Issue a certificate for a new private key, which is returned but not stored."""
+    role = engine.role(request.fields["role"])
+    wishes = request.has("key_type") or request.has("key_bits")
+    response = await _issue_certificate(engine, request, _apply_key_type(request, role), None)
+    if wishes and role.key_type != "any":
+        response.warn("parameters key_type and key_bits ignored as role had specific values")
+    return response
+
+
+def _apply_key_type(request: Request, role: Role) -> Role:
+    """Apply the request's key type and size to a role that allows any type. Raises BadRequest."""
+    if role.key_type != "any":
+        return role
+    if request.get("key_type", "any") == "any":
+        raise BadRequest(
+            'role key type "any" not allowed for issuing certificates without providing key_type and/or key_bits '
+            "request parameters"
+        )
+    kind = keypair.wanted_kind(request.fields["key_type"], request.get("key_bits", 0))
+    return msgspec.structs.replace(role, key_type=kind.type, key_bits=kind.bits)
+
+
+async def sign_csr(engine: PKIEngine, request: Request) -> Response | None:
+    """Sign a CSR, with the names that the role allows."""
+    role = engine.role(request.fields["role"])
+    response = await _issue_certificate(engine, request, role, await load_csr(engine, request.get("csr", "")))
+    _warn_of_overridden_fields(request, role, response)
+    return response
+
+
+def _warn_of_overridden_fields(request: Request, role: Role, response: Response) -> None:
+    for field, setting in _OVERRIDDEN_BY_CSR.items():
+        if request.fields.get(field) and getattr(role, setting):
+            response.warn(f'the {field} field was provided but the role is set with "{setting}" set to true')
+
+
+async def sign_verbatim(engine: PKIEngine, request: Request) -> Response | None:
+    """Sign a CSR with its own subject and extensions. A caller with access to this path can get any name."""
+    name = await _select_verbatim_role(engine, request)
+    role = verbatim_role(request, engine.role(name) if name else Role())
+    csr = await load_csr(engine, request.get("csr", ""))
+    response = await _issue_certificate(engine, request, role, csr, is_verbatim=True)
+    _warn_of_overridden_fields(request, role, response)
+    response.warnings += list_unknown_usages(role)
+    if not request.get("dry_run", False):
+        response.warnings += _list_omitted_extensions(csr)
+    return response
+
+
+def _list_omitted_extensions(csr: CSR) -> list[str]:
+    constraints = decode_basic_constraints(csr.extensions)
+    omitted = {
+        "Basic Constraints": constraints is not None and constraints.is_ca,
+        "Name Constraints": ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
+    }
+    return [
+        f"specified CSR contained a {name} extension that was ignored during issuance; sign-intermediate signs CAs"
+        for name, is_omitted in omitted.items()
+        if is_omitted
+    ]
+
+
+async def _select_verbatim_role(engine: PKIEngine, request: Request) -> str:
+    """Return the name of the role, or "". Policies control it through the path, so one in the body needs that path."""
+    name = str(request.get("role", ""))
+    is_in_path = request.declaration is not None and request.declaration.pattern.endswith("{role}")
+    if name and not is_in_path:
+        path = f"{request.relative}/{name}"
+        if not await engine.system.is_allowed_at(request, path):
+            raise PermissionDenied(f"permission denied: role in the body needs a policy that allows {path[:300]}")
+    return name
+
+
+def verbatim_role(request: Request, role: Role) -> Role:
+    """Build a role that allows any name, keeping only the named role's validity, issuer and storage settings."""
+    return Role(
+        allow_any_name=True,
+        allow_backdating=role.allow_backdating and role.not_before_bound == "permit",
+        allowed_other_sans=("*",),
+        allowed_serial_numbers=("*",),
+        allowed_uri_sans=("*",),
+        allowed_user_ids=("*",),
+        basic_constraints_valid_for_non_ca=bool(request.get("basic_constraints_valid_for_non_ca", False)),
+        client_flag=False,
+        cn_validations=("disabled",),
+        enforce_hostnames=False,
+        ext_key_usage=tuple(request.get("ext_key_usage", ())),
+        ext_key_usage_oids=tuple(request.get("ext_key_usage_oids", ())),
+        generate_lease=role.generate_lease,
+        issuer_ref=role.issuer_ref,
+        key_bits=0,
+        key_type="any",
+        key_usage=tuple(request.get("key_usage", ())),
+        max_ttl=role.max_ttl,
+        no_store=role.no_store,
+        not_before_duration=role.not_before_duration,
+        require_cn=False,
+        server_flag=False,
+        signature_bits=request.get("signature_bits", 0),
+        ttl=role.ttl,
+        use_pss=bool(request.get("use_pss", False)),
+    )
+
+
+# --- the common issuance path
+
+
+async def _issue_certificate(
+    engine: PKIEngine, request: Request, role: Role, csr: CSR | None, *, is_verbatim: bool = False
+) -> Response:
+    """Check the request against the role, generate a key if needed, sign and store. A dry run only checks."""
+    form = check_format(request.get("format"))
+    if is_verbatim:
+        by = await select_issuer(engine, request, role.issuer_ref)
+    else:  # the role chooses the issuer, unless the path does
+        by = issuing_by(
+            engine, request.get("issuer_ref") if request.relative.startswith("issuer/") else role.issuer_ref
+        )
+    asked, limits = collect_names(request, role, csr, is_verbatim=is_verbatim), engine.limits(by.issuer)
+    found = await evaluate_role(
+        engine, filled_role(engine, request, role), asked, _get_display_name(request), limits, by.now
+    )
+    if isinstance(found, Allowed) and (warnings := _list_constraint_warnings(by.way, found.hosts)):
+        found = msgspec.structs.replace(found, warnings=(*found.warnings, *warnings))
+    if request.get("dry_run", False):
+        return _describe_dry_run(found)
+    if not isinstance(found, Allowed):
+        raise BadRequest(*found[0])
+    if csr is None and role.key_type == "rsa" and not role.no_store:
+        engine.require_active()  # fail before slow key generation; the write checks again
+    secret = Secret(LEASE.name, ttl=found.lifetime.ends - by.now, renewable=False) if role.generate_lease else None
+    lease = None if secret is None else engine.system.intend(request, secret)
+    key: CSR | keypair.Private
+    if csr is None:
+        key = await make_key(engine, KeyKind(role.key_type, role.key_bits))
+    else:
+        key = csr
+    if csr is None or is_expensive(role, asked):
+        by = issuing_by(engine, by.name)  # it may have been revoked in the meantime
+    made = _build_response_data(request, by, role, found, key, form, is_verbatim=is_verbatim)
+    data, store = await engine.follow(by.signer.private, made)
+    if secret is not None:
+        secret.internal["serial_number"] = data["serial_number"]
+    response = await (_store_and_respond(engine, data, store) if lease is None else lease.settle(data, store))
+    response.warnings += found.warnings
+    return response
+
+
+def _build_response_data(
+    request: Request,
+    by: Issuing,
+    role: Role,
+    allowed: Allowed,
+    key: CSR | keypair.Private,
+    form: str,
+    *,
+    is_verbatim: bool,
+) -> Steps[tuple[dict[str, Any], Write | None]]:
+    """Sign a certificate for a CSR or a new key. Return the response data and the function that stores it."""
+    if isinstance(key, CSR):
+        block, public, verbatim = None, key.key, key if is_verbatim else None
+    else:
+        block = keypair.key_block(key, request.get("private_key_format"))
+        public, verbatim = keypair.public_beside(key, block), None
+        yield
+    made, store = yield from certify(
+        by, role, allowed, public, (request.get("role", ""), _get_display_name(request)), verbatim
+    )
+    yield
+    chain = texts_of(by.way, without_roots=request.get("remove_roots_from_chain", False))
+    data = certificate_data(made, by.issuer.text, chain, form)
+    if block is not None:
+        add_private_key(data, block, role.key_type, form)
+    data["not_before"] = allowed.lifetime.begins
+    data["authority_key_id"] = (by.signer.key_id.key_identifier or b"").hex(":")
+    return data, store
+
+
+def _list_constraint_warnings(way: Sequence[OpenIssuer], hosts: Sequence[str]) -> list[str]:
+    """Return a warning for each host that violates the name constraints of a CA in the chain."""
+    found = dict.fromkeys(host for each in way for host in each.subtrees.outside(hosts))
+    return [f"clients will refuse {host}: it is outside of the name constraints of the issuer" for host in found]
+
+
+async def _store_and_respond(engine: PKIEngine, data: dict[str, Any], store: Write | None) -> Response:
+    """Store the certificate if required, then return the response."""
+    if store is not None:
+        with engine.view.transaction() as tx:
+            store(tx)
+        await tx.commit()
+    return Response(data=data)
+
+
+def _get_display_name(request: Request) -> str:
+    return "" if request.auth is None else request.auth.display_name
+
+
+def _describe_dry_run(found: Allowed | tuple[Refusal, ...]) -> Response:
+    """Build the response to a dry run: what would be issued, or each rejection with its rule."""
+    if not isinstance(found, Allowed):
+        refusals = [{"error": refusal.text, "rule": refusal.rule} for refusal in found[:REFUSALS_MAX]]
+        return Response(data={"would_issue": False, "refusals": refusals})
+    data: dict[str, Any] = {"would_issue": True, "refusals": [], "common_name": found.common_name}
+    data |= {field: list(getattr(found, field)) for field in ("hosts", "emails", "addresses", "uris", "user_ids")}
+    data["others"] = [f"{number};UTF8:{value}" for number, value in found.others]
+    data["not_before"] = shown_moment(found.lifetime.begins)
+    data["not_after"] = shown_moment(found.lifetime.ends)
+    return Response(data=data, warnings=list(found.warnings))
+
+
+_COMMON: Final[dict[str, Field]] = {
+    **FIELDS,
+    **FORMAT_FIELDS,
+    "role": Text("Name of the role."),
+    "issuer_ref": Ignored("the role chooses the issuer; use the path issuer/<ref>/... for another", default="default"),
+    "cert_metadata": Ignored("certificate metadata is a feature of Vault Enterprise, and is not stored"),
+    "remove_roots_from_chain": Bool("Whether the chain is shown without its root."),
+    "dry_run": Bool("Answer what would be issued, or every reason why nothing would be. Nothing is made."),
+}
+_ISSUE: Final[dict[str, Field]] = {
+    **_COMMON,
+    "key_type": Text("Type of the new key, if the role allows any."),
+    "key_bits": Int("Its bits; 0 for the type's usual ones."),
+}
+_SIGN: Final[dict[str, Field]] = {**_COMMON, "csr": CSR_FIELD}
+_VERBATIM: Final[dict[str, Field]] = {
+    **_SIGN,
+    "issuer_ref": Text("The issuer that signs, if the caller may also use issuer/<ref>/sign-verbatim."),
+    "key_usage": StringList("What the key is for.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
+    "ext_key_usage": StringList("What else the certificate is for, by name."),
+    "ext_key_usage_oids": StringList("What else it is for, by OID."),
+    "signature_bits": Int("Bits of the hash with which an RSA issuer signs.", default=0),
+    "use_pss": Bool("Whether an RSA issuer signs with PSS."),
+    "basic_constraints_valid_for_non_ca": Bool("Whether the certificate says that it is no authority's."),
+}
+_ROLE_IN_BODY: Final[dict[str, Field]] = {"role": Text("A role, if the caller may also use sign-verbatim/<role>.")}
+_ISSUER: Final[dict[str, Field]] = {"issuer_ref": Text("The issuer that signs: `default`, its id or its name.")}
+
+
+def _is_write(engine: PKIEngine, names: Mapping[str, str]) -> bool:
+    """Return whether issuing with the URL's role writes a certificate or a lease to the store."""
+    name = names.get("role", "")
+    role = ROLES.get(engine.view, name) if name else Role()
+    return role is not None and (role.generate_lease or not role.no_store)
+
+
+def _build_paths() -> Iterator[Path]:
+    """Yield each path twice: once for the role's issuer, and once with an issuer in the URL."""
+    for prefix, more in (("", {}), ("issuer/{issuer_ref}/", _ISSUER)):
+        yield Path(
+            prefix + "issue/{role}",
+            fields={**_ISSUE, **more},
+            update=issue,
+            where=Where.ANY,
+            writes=_is_write,
+            help="Make a key and a certificate.",
+        )
+        yield Path(
+            prefix + "sign/{role}",
+            fields={**_SIGN, **more},
+            update=sign_csr,
+            where=Where.ANY,
+            writes=_is_write,
+            help="Sign a CSR.",
+        )
+        for pattern, role in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
+            yield Path(
+                prefix + pattern,
+                fields={**_VERBATIM, **role, **more},
+                update=sign_verbatim,
+                where=Where.ANY,
+                writes=_is_write,
+                help="Sign a CSR as it is.",
+            )
+
+
+PATHS = tuple(_build_paths())

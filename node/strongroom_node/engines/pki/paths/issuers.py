@@ -1,0 +1,304 @@
+"""Issuer management: read, rename, restrict usage, set the default, and delete."""
+
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.chains import CHAIN_LENGTH_MAX
+from strongroom_node.engines.pki.engine import (
+    CRL_SIGNING,
+    ISSUER_DIRECTORY,
+    ISSUERS,
+    ISSUING,
+    KEY_DIRECTORY,
+    KEYS,
+    OpenIssuer,
+    PKIEngine,
+    directory,
+    find_issuer,
+    open_issuer,
+)
+from strongroom_node.engines.pki.formats import chain_of
+from strongroom_node.engines.pki.issuer_store import (
+    NO_CRL_SIGN,
+    default_usage,
+    drop_name,
+    has_crl_sign,
+    put_issuer,
+    put_name,
+    update_chains,
+    verify_signatures,
+)
+from strongroom_node.engines.pki.paths.urls import FIELDS as ADDRESS_FIELDS
+from strongroom_node.engines.pki.paths.urls import LISTS, changed
+from strongroom_node.engines.pki.records import USAGES, Addresses, Directory, Issuer
+from strongroom_node.engines.pki.x509.crl_builder import ALGORITHMS
+from strongroom_node.engines.pki.x509.keypair import kind_of
+from strongroom_node.engines.pki.x509.serials import serial_text
+from strongroom_node.engines.pki.x509.validity import LEAF_BEHAVIORS, shown_moment
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, StringList, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response, build_empty_response, listing
+from strongroom_storage.transaction import Transaction
+
+_ALGORITHM_NAMES: Final = {name.lower(): name for name in ALGORITHMS} | {"pureed25519": "Ed25519"}
+
+
+def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
+    """Describe an issuer and its settings in Vault's response format."""
+    issuer = engine.issuer(name)
+    stored = issuer.stored
+    data: dict[str, Any] = {
+        "issuer_id": name,
+        "issuer_name": engine.issuers().names.get(name, ""),
+        "key_id": stored.key,
+        "certificate": issuer.text + "\n",
+        "ca_chain": [text + "\n" for text in chain_of(engine, issuer)],
+        "manual_chain": stored.manual_chain or None,
+        "leaf_not_after_behavior": stored.leaf_not_after_behavior,
+        "revocation_signature_algorithm": stored.revocation_signature_algorithm,
+        "usage": ",".join(sorted({*stored.usage, "read-only"})),
+        "revoked": bool(stored.revoked),
+        "enable_aia_url_templating": stored.addresses is not None and stored.addresses.enable_templating,
+        **{field: [] for field in LISTS},
+    }
+    if stored.addresses is not None and stored.addresses.has_urls:
+        data |= {field: getattr(stored.addresses, field) or None for field in LISTS}
+    if stored.revoked:
+        data |= {"revocation_time": stored.revoked, "revocation_time_rfc3339": shown_moment(stored.revoked)}
+    return data
+
+
+async def read(engine: PKIEngine, request: Request) -> Response | None:
+    """Return an issuer with its settings."""
+    name = engine.find_issuer(request.fields["issuer_ref"])
+    return Response(data=describe_issuer(engine, name))
+
+
+async def write(engine: PKIEngine, request: Request) -> Response | None:
+    """Replace an issuer's settings, or with PATCH update only those provided."""
+    is_patch = request.operation is Operation.PATCH
+    with engine.view.transaction() as tx:
+        known = directory(tx, ISSUER_DIRECTORY)
+        name = find_issuer(known, request.fields["issuer_ref"])
+        issuer = open_issuer(tx, name)
+        usage = default_usage(issuer.certificate)
+        after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, usage), request, usage)
+        if request.has("manual_chain"):
+            chain = _resolve_manual_chain(request.fields["manual_chain"], known, name)
+            after = msgspec.structs.replace(after, manual_chain=chain)
+        if after.revoked and ISSUING in after.usage:
+            raise BadRequest(
+                "This issuer was revoked; unable to modify its usage to include certificate signing again. Name its "
+                "`usage` without issuing-certificates."
+            )
+        if request.has("issuer_name") or not is_patch:
+            put_name(tx, ISSUER_DIRECTORY, name, request.get("issuer_name", ""))
+        put_issuer(tx, name, after)
+    await tx.commit()
+    response = Response(data=describe_issuer(engine, name))
+    if CRL_SIGNING in after.usage and not has_crl_sign(issuer.certificate):
+        response.warn(NO_CRL_SIGN.format(name))
+    if after.revocation_signature_algorithm not in {"", *(usable := _list_algorithms(issuer))}:
+        response.warn(f"revocation_signature_algorithm has no effect: this key signs with {' or '.join(usable)}")
+    return response
+
+
+def _list_algorithms(issuer: OpenIssuer) -> list[str]:
+    """Return the signature algorithms that an issuer's key can use. A curve determines its hash."""
+    kind = kind_of(issuer.certificate.public_key())
+    if kind.type == "rsa":
+        return [name for name in ALGORITHMS if "RSA" in name]
+    return ["Ed25519" if kind.type == "ed25519" else f"ECDSAWithSHA{min(max(kind.bits, 256), 512)}"]
+
+
+def _reset_settings(issuer: Issuer, usage: tuple[str, ...]) -> Issuer:
+    return Issuer(
+        certificate=issuer.certificate, key=issuer.key, chain=issuer.chain, usage=usage, revoked=issuer.revoked
+    )
+
+
+def _apply_request(issuer: Issuer, request: Request, usage: tuple[str, ...]) -> Issuer:
+    given: dict[str, Any] = {}
+    if request.has("leaf_not_after_behavior"):
+        given["leaf_not_after_behavior"] = behavior = request.fields["leaf_not_after_behavior"]
+        if behavior not in LEAF_BEHAVIORS:
+            raise BadRequest(
+                "Unknown value for field `leaf_not_after_behavior`. Possible values are `err`, `truncate`, and "
+                "`permit`. `always_enforce_err` applies `err` to CA and ACME certificates too."
+            )
+    if request.has("usage"):
+        given["usage"] = _parse_usage(request.fields["usage"]) or usage
+    if request.has("revocation_signature_algorithm"):
+        algorithm = request.fields["revocation_signature_algorithm"].lower()
+        given["revocation_signature_algorithm"] = _ALGORITHM_NAMES.get(algorithm, "")
+        if algorithm and algorithm not in _ALGORITHM_NAMES:
+            raise BadRequest(f"Unknown signature algorithm value; known are {', '.join(ALGORITHMS)}")
+    if any(request.has(field) for field in (*LISTS, "enable_aia_url_templating")):
+        addresses = changed(issuer.addresses or Addresses(), request, "enable_aia_url_templating")
+        given["addresses"] = None if addresses == Addresses() else addresses
+    return msgspec.structs.replace(issuer, **given)
+
+
+def _parse_usage(names: list[str]) -> tuple[str, ...]:
+    usage = tuple(dict.fromkeys(names))
+    if strange := [name for name in usage if name not in USAGES]:
+        raise BadRequest(f"Unable to parse specified usages: unknown name for usage: {strange[0][:64]}")
+    return usage
+
+
+def _resolve_manual_chain(references: list[str], known: Directory, own_id: str) -> tuple[str, ...]:
+    """Return the ids of a manual chain. `self` is the issuer being changed, unless an issuer has that name."""
+    chain = tuple(
+        (known.find(reference) or own_id) if reference == "self" else find_issuer(known, reference)
+        for reference in references
+    )
+    if len(chain) > CHAIN_LENGTH_MAX or len(set(chain)) != len(chain):
+        raise BadRequest(f"manual_chain has at most {CHAIN_LENGTH_MAX} issuers, each once")
+    return chain
+
+
+async def delete(engine: PKIEngine, request: Request) -> Response | None:
+    """Delete an issuer. Its key and the certificates that it issued remain."""
+    reference = request.fields["issuer_ref"]
+    name = engine.issuers().find(reference)
+    if name is None:
+        return None
+    verified = await verify_signatures(engine, {}, [name])
+    with engine.view.transaction() as tx:
+        name = find_issuer(directory(tx, ISSUER_DIRECTORY), reference)
+        was_default = remove_issuer(tx, name)
+        update_chains(tx, verified)
+    await tx.commit()
+    if was_default:
+        return build_empty_response(
+            f"Deleted issuer {name} (via issuer_ref {reference}); this was configured as the default issuer. "
+            "Operations without an explicit issuer will not work until a new default is configured."
+        )
+    return None
+
+
+def remove_issuer(tx: Transaction, name: str) -> bool:
+    """Delete an issuer and remove it from all manual chains. Return whether it was the default."""
+    tx.delete(ISSUERS + name)
+    was_default = drop_name(tx, ISSUER_DIRECTORY, name)
+    for other in directory(tx, ISSUER_DIRECTORY).names:
+        stored = open_issuer(tx, other).stored
+        if name in stored.manual_chain:
+            chain = tuple(each for each in stored.manual_chain if each != name)
+            put_issuer(tx, other, msgspec.structs.replace(stored, manual_chain=chain))
+    return was_default
+
+
+async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
+    """Permanently delete all issuers and keys."""
+    with engine.view.transaction() as tx:
+        for folder, path in ((ISSUERS, ISSUER_DIRECTORY), (KEYS, KEY_DIRECTORY)):
+            for name in directory(tx, path).names:
+                tx.delete(folder + name)
+            follows = directory(tx, path).follows_latest
+            tx.put(path, records.encode(Directory(follows_latest=follows)))
+    await tx.commit()
+    return None
+
+
+async def list_issuers(engine: PKIEngine, request: Request) -> Response | None:
+    """List the IDs and names of issuers. No token is required, so that relying parties can call this."""
+    known = engine.issuers()
+    names = known.page(*request.page)
+    found = {name: engine.issuer(name) for name in names}
+    return listing(
+        names,
+        {
+            name: {
+                "issuer_name": known.names[name],
+                "is_default": name == known.default,
+                "key_id": issuer.stored.key,
+                "serial_number": serial_text(issuer.certificate.serial_number),
+            }
+            for name, issuer in found.items()
+        },
+    )
+
+
+async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
+    """Return the default issuer."""
+    return _describe_config(engine.issuers())
+
+
+def _describe_config(known: Directory) -> Response:
+    return Response(data={"default": known.default, "default_follows_latest_issuer": known.follows_latest})
+
+
+async def write_config(engine: PKIEngine, request: Request) -> Response | None:
+    """Set the default issuer."""
+    reference = str(request.get("default", ""))
+    with engine.view.transaction() as tx:
+        known = directory(tx, ISSUER_DIRECTORY)
+        name = known.find(reference) if reference else known.default
+        if name is None:
+            raise BadRequest(
+                f"Error resolving issuer reference: unable to find PKI issuer for reference: {reference[:64]}"
+            )
+        follows = request.get("default_follows_latest_issuer", known.follows_latest)
+        known = msgspec.structs.replace(known, default=name, follows_latest=follows)
+        tx.put(ISSUER_DIRECTORY, records.encode(known))
+    await tx.commit()
+    response = _describe_config(known)
+    if name and not engine.issuer(name).stored.key:
+        response.warn(
+            "This selected default issuer has no key associated with it. Some operations like issuing certificates and "
+            "signing CRLs will be unavailable with the requested default issuer until a key is imported or the default "
+            "issuer is changed."
+        )
+    return response
+
+
+_FIELDS: Final[dict[str, Field]] = {
+    "issuer_ref": Text("`default`, or the issuer's id or name."),
+    "issuer_name": Text("Another name of the issuer."),
+    "leaf_not_after_behavior": Text(
+        "What becomes of a certificate that would outlive the issuer: err, truncate, permit or always_enforce_err.",
+        default="err",
+        choices=LEAF_BEHAVIORS,
+    ),
+    "usage": StringList("What the issuer may be used for: read-only, issuing-certificates, crl-signing, ocsp-signing."),
+    "manual_chain": StringList("The chain in responses: `self`, then ids or names. Built automatically if empty."),
+    "revocation_signature_algorithm": Text("How lists are signed; as the key wants it if empty."),
+    "enable_aia_url_templating": Bool("Whether `{{issuer_id}}` and its like in addresses are filled in."),
+    **ADDRESS_FIELDS,
+}
+_CONFIG_FIELDS: Final[dict[str, Field]] = {
+    "default": Text("The issuer that is used when none is named: its id or name."),
+    "default_follows_latest_issuer": Bool("Whether each new issuer with a key becomes the default."),
+}
+
+PATHS = (
+    Path("issuers", fields=PAGE_FIELDS, list=list_issuers, unauthenticated=True, help="List the issuers."),
+    Path(
+        "issuer/{issuer_ref}",
+        fields=_FIELDS,
+        read=read,
+        update=write,
+        patch=write,
+        delete=delete,
+        help="Read, change and remove an issuer.",
+    ),
+    Path(
+        "config/issuers",
+        fields=_CONFIG_FIELDS,
+        read=read_config,
+        update=write_config,
+        help="Choose the default issuer.",
+    ),
+    Path(
+        "root/replace",
+        fields={"default": Text("The issuer that becomes the default.", default="next")},
+        update=write_config,
+        help="Let the next root take over.",
+    ),
+    Path("root", delete=delete_root, sudo=True, help="Remove all issuers and keys."),
+)

@@ -1,0 +1,205 @@
+"""CA key management: generate, import, rename and delete."""
+
+from typing import Any, Final
+
+import msgspec
+from cryptography import x509
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.crl_publisher import publish_missing
+from strongroom_node.engines.pki.engine import (
+    ISSUER_DIRECTORY,
+    KEY_DIRECTORY,
+    KEYS,
+    OpenKey,
+    PKIEngine,
+    directory,
+    open_issuer,
+)
+from strongroom_node.engines.pki.issuer_store import (
+    add_key,
+    check_name,
+    crl_sign_warnings,
+    drop_name,
+    put_issuer,
+    put_name,
+)
+from strongroom_node.engines.pki.pem_input import pem_text, select_block
+from strongroom_node.engines.pki.role_policy import KeyKind
+from strongroom_node.engines.pki.x509 import keypair
+from strongroom_node.sdk.certificates import parse_pem_blocks
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, Int, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, build_empty_response, listing
+
+NO_KMS: Final = "keys of a KMS are not supported: make an internal key"
+
+
+def found_key(engine: PKIEngine, reference: str) -> tuple[str, OpenKey]:
+    """Resolve `default`, an ID or a name, and return the key's ID and the key. Raises BadRequest."""
+    name = engine.keys().find(reference)
+    key = None if name is None else engine.view.get_checked(KEYS + name, OpenKey)
+    if name is None or key is None:
+        raise BadRequest(f"unable to find PKI key for reference: {reference[:64]}")
+    return name, key
+
+
+def _describe_key(engine: PKIEngine, name: str, key: OpenKey) -> dict[str, Any]:
+    kind = keypair.kind_of(key.private)
+    return {"key_id": name, "key_name": engine.keys().names.get(name, ""), "key_type": kind.type}
+
+
+async def generate(engine: PKIEngine, request: Request) -> Response | None:
+    """Generate and store a key."""
+    exported = request.fields["exported"]
+    if exported == "kms":
+        raise BadRequest(NO_KMS)
+    if exported not in {"internal", "exported"}:
+        raise BadRequest('keys are generated as "internal" or "exported"')
+    kind = keypair.wanted_kind(request.get("key_type"), request.get("key_bits"))
+    if kind.type == "any":
+        raise BadRequest("unknown key type any")
+    check_name(engine.keys(), KEY_DIRECTORY, request.get("key_name", ""))
+    engine.require_active()
+    private = await make_key(engine, kind)
+    with engine.view.transaction() as tx:
+        added, _ = add_key(tx, private, request.get("key_name", ""))
+    await tx.commit()
+    data = {"key_id": added, "key_name": request.get("key_name", ""), "key_type": kind.type}
+    if exported == "exported":
+        data["private_key"] = keypair.key_text(private, "") + "\n"
+    return Response(data=data)
+
+
+async def make_key(engine: PKIEngine, kind: KeyKind) -> keypair.Private:
+    """Generate a private key, off the event loop for RSA."""
+    if kind.type == "rsa":
+        return await engine.system.run_long(keypair.make, kind)
+    return await engine.together.run(keypair.make, kind)
+
+
+async def bring(engine: PKIEngine, request: Request) -> Response | None:
+    """Import a key."""
+    text = pem_text(request, "pem_bundle", "data for import")
+    select_block(text, "pem_bundle", keypair.PRIVATE_LABELS, "the key cannot be read")
+    try:
+        blocks = [block for block in parse_pem_blocks(text) if block.label in keypair.PRIVATE_LABELS]
+    except ValueError as error:
+        raise BadRequest(f"the key cannot be read: {error}") from None
+    if len(blocks) != 1:
+        raise BadRequest(f"only a single key can be present within the pem_bundle for importing, not {len(blocks)}")
+    private = await engine.system.run_blocking(keypair.read_private, blocks[0])
+    with engine.view.transaction() as tx:
+        added, is_new = add_key(tx, private, request.get("key_name", ""))
+        name = directory(tx, KEY_DIRECTORY).names[added]
+    await tx.commit()
+    await publish_missing(engine)
+    response = Response(data={"key_id": added, "key_name": name, "key_type": keypair.kind_of(private).type})
+    response.warnings += crl_sign_warnings(engine, {added})
+    if not is_new:
+        response.warn("Key already imported, use key/ endpoint to update name.")
+    return response
+
+
+async def read(engine: PKIEngine, request: Request) -> Response | None:
+    """Return a key's metadata. The private key is never returned."""
+    name, key = found_key(engine, request.fields["key_ref"])
+    public: Any = key.private.public_key()
+    identifier = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")
+    return Response(data={**_describe_key(engine, name, key), "subject_key_id": identifier})
+
+
+async def rename(engine: PKIEngine, request: Request) -> Response | None:
+    """Rename a key."""
+    name, key = found_key(engine, request.fields["key_ref"])
+    with engine.view.transaction() as tx:
+        if request.has("key_name"):
+            put_name(tx, KEY_DIRECTORY, name, request.fields["key_name"])
+    await tx.commit()
+    return Response(data=_describe_key(engine, name, key))
+
+
+async def delete(engine: PKIEngine, request: Request) -> Response | None:
+    """Permanently delete a key. Its issuers remain, but can no longer sign."""
+    name = engine.keys().find(request.fields["key_ref"])
+    if name is None:
+        return None
+    with engine.view.transaction() as tx:
+        tx.delete(KEYS + name)
+        was_default = drop_name(tx, KEY_DIRECTORY, name)
+        for found in directory(tx, ISSUER_DIRECTORY).names:
+            if (issuer := open_issuer(tx, found).stored).key == name:
+                put_issuer(tx, found, msgspec.structs.replace(issuer, key=""))
+    await tx.commit()
+    if was_default:
+        return build_empty_response(
+            f"Deleted key {name} (via key_ref {request.fields['key_ref']}); this was configured as the default key. "
+            "Operations without an explicit key will not work until a new default is configured."
+        )
+    return None
+
+
+async def list_keys(engine: PKIEngine, request: Request) -> Response | None:
+    """List the IDs and names of keys."""
+    known = engine.keys()
+    names = known.page(*request.page)
+    return listing(
+        names, {name: {"key_name": known.names[name], "is_default": name == known.default} for name in names}
+    )
+
+
+async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
+    """Return the default key."""
+    return Response(data={"default": engine.keys().default})
+
+
+async def write_config(engine: PKIEngine, request: Request) -> Response | None:
+    """Set the default key."""
+    reference = str(request.get("default", ""))
+    if not reference:
+        raise BadRequest("Invalid key specification; must be non-empty and can't be 'default'")
+    name, _ = found_key(engine, reference)
+    with engine.view.transaction() as tx:
+        known = msgspec.structs.replace(directory(tx, KEY_DIRECTORY), default=name)
+        tx.put(KEY_DIRECTORY, records.encode(known))
+    await tx.commit()
+    return Response(data={"default": name})
+
+
+KEY_FIELDS: Final[dict[str, Field]] = {
+    "key_type": Text("Type of the new key: rsa, ec or ed25519.", default="rsa"),
+    "key_bits": Int("Its bits; 0 for the type's usual ones.", default=0),
+    "key_name": Text("Name of the key."),
+    **dict.fromkeys(
+        ("managed_key_id", "managed_key_name"),
+        Ignored("Managed keys are not supported; the key is stored in this mount."),
+    ),
+}
+
+PATHS = (
+    Path("keys", fields=PAGE_FIELDS, list=list_keys, help="List the keys."),
+    Path("keys/generate/{exported}", fields=KEY_FIELDS, update=generate, help="Make a key."),
+    Path(
+        "keys/import",
+        fields={"key_name": Text("Name of the key."), "pem_bundle": Text("The private key in PEM.", secret=True)},
+        update=bring,
+        help="Import a key.",
+    ),
+    Path(
+        "key/{key_ref}",
+        fields={"key_ref": Text("`default`, or the key's id or name."), "key_name": Text("Another name of the key.")},
+        read=read,
+        update=rename,
+        delete=delete,
+        help="Read, name and remove a key.",
+    ),
+    Path(
+        "config/keys",
+        fields={"default": Text("The key that is used when none is named: its id or name.")},
+        read=read_config,
+        update=write_config,
+        help="Read and choose the default key.",
+    ),
+)

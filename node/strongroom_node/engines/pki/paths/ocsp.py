@@ -1,0 +1,174 @@
+"""The OCSP responder (RFC 6960), which runs on any node and requires no token."""
+
+from typing import Any, Final, NamedTuple
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509 import ocsp
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.crl_publisher import REVOKED, Lister, find_lister
+from strongroom_node.engines.pki.engine import OpenIssuer, PKIEngine
+from strongroom_node.engines.pki.records import Revoked
+from strongroom_node.engines.pki.x509.serials import serial_key
+from strongroom_node.engines.pki.x509.signer import moment, signing_options
+from strongroom_node.sdk.certificates import UNREADABLE
+from strongroom_node.sdk.durations import parse_duration
+from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
+from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import EncodedResponse, Response
+
+TYPE: Final = "application/ocsp-response"
+QUESTION_TYPE: Final = "application/ocsp-request"
+REQUEST_BYTES_MAX: Final = 2 << 10
+"""Maximum request size. A request for one certificate is 80 bytes, or 120 with a nonce."""
+NONCE_BYTES_MAX: Final = 128
+"""RFC 9654, section 2.1. The CA key signs the nonce, and chosen-prefix collisions need room for chosen bytes."""
+KEPT_MAX: Final = 5_000
+"""Maximum number of cached responses (2 MB). The cache is cleared when it is full."""
+
+_REASONS: Final = {
+    1: x509.ReasonFlags.key_compromise,
+    2: x509.ReasonFlags.ca_compromise,
+    3: x509.ReasonFlags.affiliation_changed,
+    4: x509.ReasonFlags.superseded,
+    5: x509.ReasonFlags.cessation_of_operation,
+    6: x509.ReasonFlags.certificate_hold,
+    9: x509.ReasonFlags.privilege_withdrawn,
+    10: x509.ReasonFlags.aa_compromise,
+}
+_STATUS: Final = {
+    ocsp.OCSPResponseStatus.MALFORMED_REQUEST: 400,
+    ocsp.OCSPResponseStatus.UNAUTHORIZED: 401,
+}
+
+
+class Kept(NamedTuple):
+    """A cached response with its inputs. It is reused up to `until`, as long as the inputs are unchanged."""
+
+    until: int
+    issuer: OpenIssuer
+    known: Revoked | None
+    expiry: str
+    answer: bytes
+
+
+def _build_error_response(status: ocsp.OCSPResponseStatus) -> Response:
+    answer = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
+    return Response(raw=EncodedResponse(_STATUS[status], answer, TYPE))
+
+
+async def answer_post(engine: PKIEngine, request: Request) -> Response | None:
+    """Handle an OCSP request in a POST body."""
+    return await _handle_request(engine, request.body)
+
+
+async def answer_get(engine: PKIEngine, request: Request) -> Response | None:
+    """Handle a base64 OCSP request in the URL."""
+    try:
+        return await _handle_request(engine, decode_base64(request.fields["req"]))
+    except Base64Invalid:
+        return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
+
+
+async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
+    config, now = engine.list_config(), engine.now()
+    if config.ocsp_disable:
+        return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
+    try:
+        asked = ocsp.load_der_ocsp_request(raw if len(raw) <= REQUEST_BYTES_MAX else b"")
+        nonce = _read_nonce(asked)
+        issuer = _find_issuer(engine, asked)
+    except (*UNREADABLE, NotImplementedError):
+        return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
+    if issuer is None or asked.serial_number < 0:  # the library cannot encode a negative serial number
+        return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative
+    known = engine.view.get_checked(REVOKED + serial_key(asked.serial_number), records.decode_revoked)
+    if known is not None and known.authority != issuer.authority:
+        known = None
+    kept = engine.answers.get(raw)
+    if kept is not None and kept[1:4] == (issuer, known, config.ocsp_expiry) and now <= kept.until:
+        return Response(raw=EncodedResponse(200, kept.answer, TYPE))
+    expiry = int(parse_duration(config.ocsp_expiry))
+    lister = find_lister(engine, issuer.authority, "ocsp-signing")
+    if lister is None:
+        return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
+    answer = await engine.run(lister.signer.private, _sign_response, asked, nonce, known, lister, issuer, now, expiry)
+    if nonce is None:
+        if len(engine.answers) >= KEPT_MAX:
+            engine.answers.clear()
+        engine.answers[raw] = Kept(now + expiry // 2, issuer, known, config.ocsp_expiry, answer)
+    return Response(raw=EncodedResponse(200, answer, TYPE))
+
+
+def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
+    """Return the request's nonce, if any. Raises ValueError if it is empty or too long."""
+    nonce = next((each.value for each in request.extensions if isinstance(each.value, x509.OCSPNonce)), None)
+    if nonce is not None and not 0 < len(nonce.nonce) <= NONCE_BYTES_MAX:
+        raise ValueError(f"a nonce has 1 to {NONCE_BYTES_MAX} bytes")
+    return nonce
+
+
+def _find_issuer(engine: PKIEngine, asked: ocsp.OCSPRequest) -> OpenIssuer | None:
+    """Find the issuer that matches the request's issuer name hash and issuer key hash."""
+    for name in engine.issuers().names:
+        issuer = engine.issuer(name)
+        if issuer.hashes(asked.hash_algorithm) == (asked.issuer_name_hash, asked.issuer_key_hash):
+            return issuer
+    return None
+
+
+def _sign_response(
+    asked: ocsp.OCSPRequest,
+    nonce: x509.OCSPNonce | None,
+    known: Revoked | None,
+    lister: Lister,
+    issuer: OpenIssuer,
+    now: int,
+    expiry: int,
+) -> bytes:
+    """Build and sign a response. An unknown serial number is `good`, because not every certificate is stored."""
+    builder = ocsp.OCSPResponseBuilder().add_response_by_hash(
+        issuer_name_hash=asked.issuer_name_hash,
+        issuer_key_hash=asked.issuer_key_hash,
+        serial_number=asked.serial_number,
+        algorithm=asked.hash_algorithm,
+        cert_status=ocsp.OCSPCertStatus.GOOD if known is None else ocsp.OCSPCertStatus.REVOKED,
+        this_update=moment(now),
+        next_update=moment(now + expiry) if expiry else None,
+        revocation_time=None if known is None else moment(known.time),
+        revocation_reason=None if known is None else _REASONS.get(known.reason),
+    )
+    builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, issuer.responder)
+    if nonce is not None:
+        builder = builder.add_extension(nonce, critical=False)
+    private: Any = lister.signer.private
+    return builder.sign(private, signing_options(private, lister.way)["algorithm"]).public_bytes(Encoding.DER)
+
+
+PATHS = (
+    *(
+        Path(
+            pattern,
+            update=answer_post,
+            unauthenticated=True,
+            bodies=frozenset({QUESTION_TYPE}),
+            where=Where.ANY,
+            help="Answer an OCSP request.",
+        )
+        for pattern in ("ocsp", "unified-ocsp")
+    ),
+    *(
+        Path(
+            pattern,
+            fields={"req": Text("The request in base64.")},
+            read=answer_get,
+            unauthenticated=True,
+            verbatim=True,
+            help="Answer an OCSP request in a URL.",
+        )
+        for pattern in ("ocsp/{req+}", "unified-ocsp/{req+}")
+    ),
+)

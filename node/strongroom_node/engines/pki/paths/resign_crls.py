@@ -1,0 +1,221 @@
+"""CRLs with entries supplied by the caller: merged from other clusters of the same CA, or arbitrary.
+
+Nothing is stored, and the mount's own CRLs are not affected.
+"""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from cryptography import x509
+
+from strongroom_node.engines.pki.crl_publisher import Lister, lister_of
+from strongroom_node.engines.pki.engine import CRL_SIGNING, PKIEngine
+from strongroom_node.engines.pki.paths.crl import LABEL
+from strongroom_node.engines.pki.pem_input import CRL_LABELS, select_block
+from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.crl_builder import ISSUER_FIELD
+from strongroom_node.engines.pki.x509.der import SEQUENCE, bits, element, part, replace_part
+from strongroom_node.engines.pki.x509.serials import read_serial, serial_text
+from strongroom_node.engines.pki.x509.signer import moment, signing_options
+from strongroom_node.engines.pki.x509.validity import Refused, read_moment, shown_moment
+from strongroom_node.sdk.certificates import UNREADABLE, encode_pem, parse_pem_blocks
+from strongroom_node.sdk.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Field, Int, StringList, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+ENTRIES_MAX: Final = 100_000
+"""Maximum entries per CRL. That many take more than a second in a thread."""
+
+Entries = dict[int, x509.RevokedCertificate]
+Extensions = list[x509.Extension[x509.ExtensionType]]
+
+_OURS: Final = frozenset(
+    kind.oid
+    for kind in (x509.AuthorityKeyIdentifier, x509.CRLNumber, x509.DeltaCRLIndicator, x509.IssuingDistributionPoint)
+)
+
+
+async def resign(engine: PKIEngine, request: Request) -> Response | None:
+    """Merge several CRLs, all signed by the issuer's key, into one newly signed CRL."""
+    issuer = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).certificate
+    return await _handle_signing_request(engine, request, _merge_crls, issuer, request.get("crls") or [])
+
+
+def _merge_crls(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extensions, list[str]]:
+    """Merge the CRLs' entries and collect warnings. A duplicate keeps the earlier time. Raises BadRequest."""
+    found: Entries = {}
+    warnings = []
+    for number, text in enumerate(texts):
+        select_block(text, "crls", CRL_LABELS, f"failed decoding crl {number}")
+        try:
+            (block,) = parse_pem_blocks(text)
+            crl = x509.load_der_x509_crl(block.der)
+            is_ours = crl.is_signature_valid(issuer.public_key())
+            entries = list(crl)
+        except UNREADABLE:
+            raise BadRequest(f"failed decoding crl {number}: it is no single PEM block with a list") from None
+        if not is_ours:
+            raise BadRequest(f"CRL index: {number} was not signed by requested issuer")
+        _check_entry_count(len(found) + len(entries))
+        for entry in entries:
+            known = found.setdefault(entry.serial_number, entry)
+            if known.revocation_date_utc != entry.revocation_date_utc:
+                shown = serial_text(entry.serial_number)
+                warnings.append(
+                    f"Duplicate serial {shown} with different revocation times detected, using oldest revocation time"
+                )
+                found[entry.serial_number] = min(known, entry, key=lambda each: each.revocation_date_utc)
+    return found, [], warnings
+
+
+async def sign(engine: PKIEngine, request: Request) -> Response | None:
+    """Sign a CRL with arbitrary entries and extensions from the request."""
+    return await _handle_signing_request(
+        engine, request, _parse_entries, request.get("revoked_certs"), request.get("extensions")
+    )
+
+
+def _parse_entries(certificates: object, more: object) -> tuple[Entries, Extensions, list[str]]:
+    """Parse the CRL entries and extensions of a request. Raises BadRequest."""
+    found: Entries = {}
+    given = _require_objects(certificates, "revoked_certs")
+    _check_entry_count(len(given))
+    for number, each in enumerate(given):
+        serial = read_serial(str(each.get("serial_number", "")))
+        if serial is None:
+            raise BadRequest(f"failed parsing serial_number from entry {number}: it has up to 40 hexadecimal digits")
+        if serial in found:
+            raise BadRequest(f"duplicate serial number: {serial_text(serial)}, entry {number}")
+        time = each.get("revocation_time", "")
+        try:
+            text = shown_moment(time) if isinstance(time, int) else str(time)
+            seconds = read_moment(text, "revocation_time")  # the library fails on years before 1950
+            found[serial] = x509.RevokedCertificateBuilder(
+                serial, moment(seconds).replace(tzinfo=None), _parse_extensions(each.get("extensions"))
+            ).build()
+        except Refused as refused:
+            raise BadRequest(f"failed parsing revocation_time from entry {number}: {refused.refusal.text}") from None
+        except (ValueError, OverflowError, OSError) as error:
+            raise BadRequest(f"entry {number} cannot be written: {error}") from None
+    return found, _parse_extensions(more), []
+
+
+def _require_objects(value: object, field: str) -> list[dict[str, Any]]:
+    if value is None:
+        return []
+    if not isinstance(value, list) or not all(isinstance(each, dict) for each in value):
+        raise BadRequest(f"{field} is a list of objects")
+    return value
+
+
+def _parse_extensions(value: object) -> Extensions:
+    """Parse extensions given as `id`, `critical` and `value` (base64 of DER)."""
+    found: dict[x509.ObjectIdentifier, x509.Extension[x509.ExtensionType]] = {}
+    for each in _require_objects(value, "extensions"):
+        try:
+            kind = x509.ObjectIdentifier(str(each.get("id", "")))
+            content = decode_base64(str(each.get("value", "")))
+        except (ValueError, Base64Invalid):
+            raise BadRequest("an extension has an id, as 1.2.3.4, and a value in base64") from None
+        if kind in _OURS:
+            raise BadRequest(f"the extension {kind.dotted_string} is reserved: the list has its own")
+        if kind in found:
+            raise BadRequest(f"duplicate extension id: {kind.dotted_string}")
+        is_critical = str(each.get("critical", "")).lower() in {"true", "1", "t"}
+        found[kind] = x509.Extension(kind, is_critical, x509.UnrecognizedExtension(kind, content))
+    return list(found.values())
+
+
+def _check_entry_count(length: int) -> None:
+    if length > ENTRIES_MAX:
+        raise BadRequest(f"a list that is signed on request has at most {ENTRIES_MAX} entries")
+
+
+async def _handle_signing_request(
+    engine: PKIEngine, request: Request, read: Callable[..., tuple[Entries, Extensions, list[str]]], *given: object
+) -> Response:
+    """Validate the common fields, then read the entries and sign the CRL off the event loop."""
+    form = str(request.get("format")).lower()
+    if form not in {"pem", "der"}:
+        raise BadRequest(f"unknown format value of {form[:64]}")
+    number, base = request.get("crl_number", 0), request.get("delta_crl_base_number")
+    if number < 0:
+        raise BadRequest("crl_number parameter must be 0 or greater")
+    if base < -1:
+        raise BadRequest("delta_crl_base_number parameter must be -1 or greater")
+    try:
+        seconds = int(parse_duration(str(request.get("next_update"))))
+    except DurationInvalid as error:
+        raise BadRequest(f"invalid value for next_update: {error}") from None
+    if seconds <= 0:
+        raise BadRequest("next_update parameter must be greater than 0")
+    lister = lister_of(engine, engine.find_issuer(request.fields["issuer_ref"]), CRL_SIGNING)
+    fixed: list[x509.ExtensionType] = [lister.signer.key_id, x509.CRLNumber(number)]
+    if base >= 0:
+        fixed.append(x509.DeltaCRLIndicator(base))
+    now = engine.now()
+    der, warnings = await engine.system.run_long(_sign_crl, lister, fixed, (now, now + seconds), read, given)
+    return Response(
+        data={"crl": encode_base64(der) if form == "der" else encode_pem(LABEL, der) + "\n"}, warnings=warnings
+    )
+
+
+def _sign_crl(
+    lister: Lister,
+    fixed: list[x509.ExtensionType],
+    times: tuple[int, int],
+    read: Callable[..., tuple[Entries, Extensions, list[str]]],
+    given: tuple[object, ...],
+) -> tuple[bytes, list[str]]:
+    """Build and sign the CRL, and return its DER and any warnings. Raises BadRequest."""
+    entries, more, warnings = read(*given)
+    extensions = [x509.Extension(each.oid, isinstance(each, x509.DeltaCRLIndicator), each) for each in fixed]
+    begins, ends = (moment(seconds).replace(tzinfo=None) for seconds in times)
+    builder = x509.CertificateRevocationListBuilder(
+        x509.Name([]), begins, ends, [*extensions, *more], list(entries.values())
+    )
+    private: Any = lister.signer.private
+    template = builder.sign(private, **signing_options(private, lister.way)).tbs_certlist_bytes
+    body = replace_part(template, ISSUER_FIELD, lister.signer.name.public_bytes())
+    return element(SEQUENCE, body + part(body, 1) + bits(lister.signer.sign(body, lister.way))), warnings
+
+
+_COMMON: Final[dict[str, Field]] = {
+    "issuer_ref": Text("`default`, or the issuer's id or name."),
+    "crl_number": Int("The list's number."),
+    "delta_crl_base_number": Int("Number of the list that this one changes; -1 for a complete list.", default=-1),
+    "next_update": Text("How long the list is good.", default="72h"),
+    "format": Text("pem, or der for base64 of it.", default="pem"),
+}
+
+PATHS = (
+    Path(
+        "issuer/{issuer_ref}/resign-crls",
+        fields={
+            **_COMMON,
+            "crls": StringList("Lists in PEM, signed by this issuer's key.", max_length=BULK_LENGTH_MAX),
+        },
+        update=resign,
+        where=Where.ANY,
+        help="Combine revocation lists of several clusters.",
+    ),
+    Path(
+        "issuer/{issuer_ref}/sign-revocation-list",
+        fields={
+            **_COMMON,
+            "revoked_certs": AnyValue(
+                "Entries: serial_number, revocation_time and extensions of each.",
+                max_length=BULK_LENGTH_MAX,
+                max_items=ENTRIES_MAX,
+            ),
+            "extensions": AnyValue("Further extensions of the list: id, critical, and value in base64."),
+        },
+        update=sign,
+        where=Where.ANY,
+        help="Sign a revocation list with any entries.",
+    ),
+)

@@ -1,0 +1,218 @@
+"""Roles, which define the certificates that may be issued."""
+
+from dataclasses import replace
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.engine import ROLES, PKIEngine
+from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.role_policy import read_other
+from strongroom_node.engines.pki.x509.keypair import HASHES, wanted_hash_bits, wanted_kind
+from strongroom_node.engines.pki.x509.name_syntax import NameInvalid
+from strongroom_node.engines.pki.x509.policies import Policies, read_oid, read_policy
+from strongroom_node.engines.pki.x509.validity import NOT_AFTER_BOUNDS, NOT_BEFORE_BOUNDS, Refused, read_moment
+from strongroom_node.sdk.cidr import parse_blocks
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
+from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
+
+_DURATIONS: Final = ("ttl", "max_ttl", "not_before_duration")
+ITEMS_MAX: Final = 1000
+"""Maximum items in all lists of a role together. Every request is compared with them."""
+
+_LEASES: Final = (
+    "it is encouraged to disable generate_lease and rely on PKI's native capabilities when possible; this option can "
+    "cause instance-wide issues with large numbers of issued certificates"
+)
+
+
+async def write(engine: PKIEngine, request: Request) -> Response | None:
+    """Create or replace a role, or with PATCH update only the fields provided."""
+    role = await ROLES.change(engine, request, _apply_request)
+    response = Response(data=describe_role(role))
+    _add_role_warnings(engine, role, response)
+    return response
+
+
+def describe_role(role: Role) -> dict[str, Any]:
+    """Return a role as it was written."""
+    data = records.shown(role)
+    data["key_bits"] = data.pop("unused_key_bits") or role.key_bits
+    return data
+
+
+def _apply_request(before: Role | None, request: Request) -> Role:
+    is_patch = request.operation is Operation.PATCH
+    if is_patch and before is None:
+        raise BadRequest(f"unable to fetch role entry to patch: {request.fields['name']}")
+    role = before if is_patch and before is not None else Role()
+    changes: dict[str, Any] = {name: int(request.fields[name]) for name in _DURATIONS if request.has(name)}
+    if request.has("key_type"):
+        changes["key_bits"] = request.get("key_bits", 0)
+        changes["signature_bits"] = request.get("signature_bits", wanted_hash_bits(request.fields["key_type"], 0))
+    else:
+        changes["key_bits"] = request.get("key_bits", role.unused_key_bits or role.key_bits)
+    if request.has("not_before_bound") and not request.has("allow_backdating"):
+        changes["allow_backdating"] = request.fields["not_before_bound"] == "permit"
+    return validate_role(apply_request_fields(role, request, **changes))
+
+
+def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> None:
+    if engine.issuers().find(role.issuer_ref) is None:
+        response.warn(
+            "Issuing Certificate was set to default, but no default issuing certificate (configurable at "
+            "/config/issuers) is currently set"
+            if role.issuer_ref == "default"
+            else f"Issuing Certificate was set to {role.issuer_ref} but no issuing certificate currently has that name"
+        )
+    if role.generate_lease:
+        response.warn(_LEASES)
+
+
+def validate_role(role: Role) -> Role:
+    """Return the role in its stored form. Raises BadRequest for settings that no certificate could satisfy."""
+    if sum(len(value) for value in msgspec.structs.astuple(role) if isinstance(value, tuple)) > ITEMS_MAX:
+        raise BadRequest(f"the lists of a role have more than {ITEMS_MAX} items together")
+    if role.serial_number_source not in {"", "json-csr", "json"}:
+        raise BadRequest(f"unknown serial_number_source {role.serial_number_source[:64]}: use json-csr or json")
+    if role.ttl > role.max_ttl > 0:
+        raise BadRequest('"ttl" value must be less than "max_ttl" value')
+    kind, hash_bits = wanted_kind(role.key_type, role.key_bits), role.signature_bits
+    for text in role.ext_key_usage_oids:
+        read_oid(text)
+    for text in role.policy_identifiers:
+        read_policy(text)
+    _check_other_sans(role)
+    _check_times(role)
+    if any(len(country) != 2 for country in role.country):
+        raise BadRequest("country has codes of two letters, such as DE")
+    return msgspec.structs.replace(
+        role,
+        key_bits=kind.bits,
+        unused_key_bits=0 if kind.bits else role.key_bits,
+        signature_bits=hash_bits if hash_bits == 0 or hash_bits in HASHES else wanted_hash_bits(kind.type, hash_bits),
+        generate_lease=role.generate_lease and not role.no_store,
+        issuer_ref=role.issuer_ref or "default",
+        cn_validations=_parse_cn_validations(role.cn_validations),
+        allowed_ip_sans_cidr=parse_blocks(role.allowed_ip_sans_cidr),
+    )
+
+
+def _check_other_sans(role: Role) -> None:
+    if role.allowed_other_sans == ("*",):
+        return
+    try:
+        for text in role.allowed_other_sans:
+            read_other(text)
+    except NameInvalid as error:
+        raise BadRequest(f"error parsing allowed_other_sans: {error}") from None
+
+
+def _check_times(role: Role) -> None:
+    if role.not_before_bound not in NOT_BEFORE_BOUNDS:
+        raise BadRequest(f"not_before_bound is one of {', '.join(NOT_BEFORE_BOUNDS)}")
+    moments = {"not_before": role.not_before, "not_after": role.not_after}
+    if role.not_after_bound not in NOT_AFTER_BOUNDS:
+        moments["not_after_bound"] = role.not_after_bound
+    try:
+        for field, text in moments.items():
+            if text:
+                read_moment(text, field)
+    except Refused as refused:
+        raise BadRequest(refused.refusal.text) from None
+
+
+def _parse_cn_validations(given: tuple[str, ...]) -> tuple[str, ...]:
+    kinds = tuple(kind.lower() for kind in given) or ("email", "hostname")
+    if strange := [kind for kind in kinds if kind not in {"email", "hostname", "disabled"}]:
+        raise BadRequest(f"cn_validations value incorrect: unknown type: `{strange[0][:64]}`")
+    if len(set(kinds)) != len(kinds):
+        raise BadRequest("cn_validations value incorrect: a type is specified multiple times")
+    if "disabled" in kinds and len(kinds) > 1:
+        raise BadRequest("cn_validations value incorrect: cannot specify `disabled` along with `email` or `hostname`")
+    return kinds
+
+
+_FIELDS: Final[dict[str, Field]] = {
+    "name": Text("Name of the role."),
+    "backend": Ignored("the mount is the one in the path"),
+    "issuer_ref": Text("The issuer that signs: `default`, its id or its name.", default="default"),
+    # --- names
+    "allowed_domains": StringList("Domains that certificates may be for."),
+    "allowed_domains_template": Bool("Whether `allowed_domains` has identity templates."),
+    "allow_globs_in_identity_templates": Bool("Whether a value that is filled in may have a *."),
+    "allow_bare_domains": Bool("Whether a name may be one of the domains itself."),
+    "allow_subdomains": Bool("Whether a name may be below one of the domains."),
+    "allow_glob_domains": Bool("Whether a * in a domain stands for any characters."),
+    "allow_wildcard_certificates": Bool("Whether a name may have a wildcard.", default=True),
+    "allow_any_name": Bool("Whether every name is allowed."),
+    "allow_localhost": Bool("Whether localhost is allowed.", default=True),
+    "allow_token_displayname": Bool("Whether a name may be the display name of the caller's token."),
+    "enforce_hostnames": Bool("Whether names must be host names or email addresses.", default=True),
+    "require_cn": Bool("Whether there must be a common name.", default=True),
+    "cn_validations": StringList(
+        "What a common name may be: email, hostname, or disabled.", default=["email", "hostname"]
+    ),
+    "allow_ip_sans": Bool("Whether a certificate may be for IP addresses.", default=True),
+    "allowed_ip_sans_cidr": StringList("Blocks of addresses in which they must be; any if empty."),
+    "allowed_uri_sans": StringList("Patterns of URIs; none is allowed if empty."),
+    "allowed_uri_sans_template": Bool("Whether `allowed_uri_sans` has identity templates."),
+    "allowed_other_sans": StringList("Patterns of other names, as <oid>;UTF8:<pattern>; * for all."),
+    "allowed_serial_numbers": StringList("Patterns of serial numbers in the subject."),
+    "serial_number_source": Text(
+        "Source of the subject's serial number: json-csr (the request, else the CSR) or json.", default="json-csr"
+    ),
+    "allowed_user_ids": StringList("Patterns of user ids in the subject."),
+    "use_csr_common_name": Bool("Whether the common name is that of the CSR.", default=True),
+    "use_csr_sans": Bool("Whether the alternative names are those of the CSR.", default=True),
+    # --- validity
+    "ttl": Duration("How long certificates last if a request does not say."),
+    "max_ttl": Duration("How long certificates may last."),
+    "not_before_duration": Duration("How long before now they begin, for clocks that are late.", default=30),
+    "not_before": Text("When every certificate begins."),
+    "not_before_bound": Text("Whether a request may say that: permit, duration or forbid.", default="permit"),
+    "allow_backdating": Bool(
+        "Whether a request's `not_before` may precede `not_before_duration`. Writing `not_before_bound=permit` sets it."
+    ),
+    "not_after": Text("When every certificate ends."),
+    "not_after_bound": Text("Whether a request may say that: permit, ttl-limited, forbid or a time.", default="permit"),
+    # --- keys and usages
+    "key_type": Text("Type of keys: rsa, ec, ed25519, or any for those of CSRs.", default="rsa"),
+    "key_bits": Int("Bits of keys that are made, the fewest of those of CSRs; 0 for the usual ones."),
+    "signature_bits": Int("Bits of the hash with which an RSA issuer signs; 0 for the usual ones."),
+    "use_pss": Bool("Whether an RSA issuer signs with PSS."),
+    "server_flag": Bool("Whether certificates are for servers.", default=True),
+    "client_flag": Bool("Whether certificates are for clients.", default=True),
+    "code_signing_flag": Bool("Whether certificates are for signing code."),
+    "email_protection_flag": Bool("Whether certificates are for email."),
+    "key_usage": StringList("What keys are for.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
+    "ext_key_usage": StringList("What else certificates are for, by name."),
+    "ext_key_usage_oids": StringList("What else certificates are for, by OID."),
+    "policy_identifiers": Policies("OIDs of policies, or objects with `oid`, `notice` and `cps`."),
+    "basic_constraints_valid_for_non_ca": Bool("Whether certificates say that they are no authority's."),
+    # --- subject
+    "organization": StringList("O of the subject."),
+    "ou": StringList("OU of the subject."),
+    "country": StringList("C of the subject: two letters."),
+    "locality": StringList("L of the subject."),
+    "province": StringList("ST of the subject."),
+    "street_address": StringList("Street of the subject."),
+    "postal_code": StringList("Postal code of the subject."),
+    # --- storage and leases
+    "generate_lease": Bool("Whether each certificate has a lease, whose end revokes it."),
+    "no_store": Bool("Whether certificates are not kept: faster, but only who has one can revoke it."),
+}
+
+_LIST, _ONE = ROLES.paths(
+    "roles/{name}",
+    fields=_FIELDS,
+    describe=describe_role,
+    write=write,
+    help="Make, read, change and delete roles.",
+    list_help="List the names of roles.",
+)
+PATHS = (_LIST, replace(_ONE, patch=write))

@@ -1,0 +1,203 @@
+"""Listing and search of issued certificates: by serial number, name, issuer, role, expiry and missing renewal."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cryptography import x509
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.crl_publisher import REVOKED
+from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.inventory import ENDS, NAMES, name_folder, names_of
+from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.name_syntax import is_host, read_address
+from strongroom_node.engines.pki.x509.serials import MINUTE_DIGITS, read_serial, serial_key, serial_text
+from strongroom_node.engines.pki.x509.validity import Refused, read_moment, shown_moment
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Field, Int, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, listing
+
+LIST_MAX: Final = 50_000
+"""Maximum serial numbers per response: 3 MB."""
+DETAILS_MAX: Final = 1_000
+"""Maximum certificates described per response, and maximum index entries scanned per search page."""
+WALK_MAX: Final = 128
+"""Index entries read at a time, which is enough for most pages."""
+SUCCESSORS_MAX: Final = 100
+"""Maximum later certificates that are examined for a name, latest first."""
+
+
+async def list_certificates(engine: PKIEngine, request: Request) -> Response | None:
+    """List the serial numbers of all stored certificates."""
+    return _list_serials(engine, request, CERTIFICATES, LIST_MAX)
+
+
+async def list_revoked(engine: PKIEngine, request: Request) -> Response | None:
+    """List the serial numbers of revoked certificates."""
+    return _list_serials(engine, request, REVOKED, LIST_MAX)
+
+
+async def list_details(engine: PKIEngine, request: Request) -> Response | None:
+    """List the stored certificates like `certs`, with the details of each."""
+    response = _list_serials(engine, request, CERTIFICATES, DETAILS_MAX)
+    serials = [] if response is None or response.data is None else response.data.get("keys", [])
+    details = {text: _load_details(engine, serial_key(read_serial(text) or 0)) for text in serials}
+    if response is not None and details:
+        response.data = {"keys": serials, "key_info": {text: found for text, found in details.items() if found}}
+    return response
+
+
+def _list_serials(engine: PKIEngine, request: Request, folder: str, most: int) -> Response | None:
+    after, limit = request.page
+    start = read_serial(after) if after else None
+    if after and start is None:
+        raise BadRequest("after is no serial number")
+    wanted = most if limit < 0 else min(limit, most)
+    keys = engine.view.list_page(folder, "" if start is None else serial_key(start), wanted + 1)
+    response = listing([serial_text(int(key, 16)) for key in keys[:wanted]])
+    if response is not None and len(keys) > wanted and wanted == most:
+        response.warn(
+            f"these are the first {most}: ask for the rest with after={serial_text(int(keys[wanted - 1], 16))}"
+        )
+    return response
+
+
+def _load_details(engine: PKIEngine, serial: str) -> dict[str, Any] | None:
+    packed = engine.view.get(CERTIFICATES + serial)
+    if packed is None:
+        return None
+    stored = records.decode_certificate(packed)
+    return _describe_certificate(engine, serial, stored, Certificate(stored.certificate))
+
+
+def _describe_certificate(
+    engine: PKIEngine, serial: str, stored: records.Certificate, certificate: Certificate
+) -> dict[str, Any]:
+    return {
+        "common_name": certificate.subject.get(x509.NameOID.COMMON_NAME),
+        "names": names_of(certificate),
+        "not_before": shown_moment(int(certificate.not_valid_before_utc.timestamp())),
+        "not_after": shown_moment(int(certificate.not_valid_after_utc.timestamp())),
+        "issuer_id": stored.issuer,
+        "role": stored.role,
+        "requester": stored.requester,
+        "revoked": engine.view.index_of(REVOKED + serial) > 0,
+    }
+
+
+# --- searching
+
+
+async def search(engine: PKIEngine, request: Request) -> Response | None:
+    """Return a page of matching certificates. If the search is incomplete, `after` is the cursor to continue from."""
+    now, limit = engine.now(), min(max(1, request.get("limit")), DETAILS_MAX)
+    until = _parse_time_field(request, "ends_before")
+    issuer = engine.find_issuer(request.fields["issuer"]) if request.has("issuer") else ""
+    found: dict[str, dict[str, Any]] = {}
+    last, seen, latest = "", set[str](), dict[str, list[str]]()
+    for number, cursor in enumerate(_scan_index(engine, request, now)):
+        if len(found) == limit or number == DETAILS_MAX:
+            break
+        last, serial = cursor, cursor.rpartition("/")[2]
+        packed = None if serial in seen else engine.view.get(CERTIFICATES + serial)
+        seen.add(serial)
+        if packed is None:
+            continue
+        stored = records.decode_certificate(packed)
+        if (issuer and stored.issuer != issuer) or (request.has("role") and stored.role != request.fields["role"]):
+            continue
+        certificate = Certificate(stored.certificate)
+        ends = int(certificate.not_valid_after_utc.timestamp())
+        if ends < now or (until and ends >= until):
+            if until and not request.has("name"):
+                last = ""
+                break  # the remaining certificates expire even later
+            continue
+        if request.get("unreplaced", False) and _is_replaced(engine, certificate, ends, latest):
+            continue
+        found[serial_text(int(serial, 16))] = _describe_certificate(engine, serial, stored, certificate)
+    else:
+        last = ""
+    return Response(data={"keys": list(found), "key_info": found, "after": last})
+
+
+def _parse_time_field(request: Request, field: str) -> int:
+    """Parse an RFC 3339 query field into Unix seconds, or 0 if it is absent. Raises BadRequest."""
+    text = str(request.get(field, ""))
+    try:
+        return read_moment(text, field) if text else 0
+    except Refused as refused:
+        raise BadRequest(refused.refusal.text) from None
+
+
+def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
+    """Yield the index keys to scan: those under the requested name, or else those of unexpired certificates.
+
+    A certificate can appear several times under a name. Without a name, the keys are ordered by expiry.
+    """
+    after = str(request.get("after", ""))
+    folder = ENDS.rstrip("/")
+    if request.has("name"):
+        name = request.fields["name"].lower().rstrip(".")
+        if read_address(name) is None and not is_host(name):
+            raise BadRequest("name is neither a host name nor an address")
+        folder = NAMES + name_folder(name)
+    else:
+        after = after or f"{now:010x}"
+    while keys := engine.view.walk(folder, after, WALK_MAX):
+        yield from keys
+        after = keys[-1]
+
+
+def _is_replaced(engine: PKIEngine, certificate: Certificate, ends: int, latest: dict[str, list[str]]) -> bool:
+    """Return whether an unrevoked certificate that expires later covers all names of this one.
+
+    `latest` caches the most recent serial numbers for each name.
+    """
+    names = names_of(certificate)
+    if not names:
+        return False
+    own = serial_key(certificate.serial_number)
+    since = own[:MINUTE_DIGITS]  # allow for seconds of clock skew between nodes
+    folder = f"{NAMES}{name_folder(names[0])}/"
+    if folder not in latest:
+        serials = [name for name in engine.view.list_page(folder) if not name.endswith("/")]  # skip subdomains
+        latest[folder] = serials[: -SUCCESSORS_MAX - 1 : -1]
+    for serial in latest[folder]:
+        if serial < since:
+            break
+        if serial == own or engine.view.index_of(REVOKED + serial):
+            continue
+        if all(engine.view.index_of(f"{NAMES}{name_folder(name)}/{serial}") for name in names[1:]):
+            other = records.decode_certificate(engine.view.get(CERTIFICATES + serial) or b"")
+            if Certificate(other.certificate).not_valid_after_utc.timestamp() > ends:
+                return True
+    return False
+
+
+_PAGE: Final[dict[str, Field]] = {
+    "after": Text("List only those with a greater serial number.", query=True),
+    "limit": Int("Maximum number of names to list; 0 or less lists all.", default=-1, query=True),
+}
+
+PATHS = (
+    Path("certs", fields=_PAGE, list=list_certificates, help="List the certificates that are stored."),
+    Path("certs/detailed", fields=_PAGE, list=list_details, help="List them with what they say."),
+    Path("certs/revoked", fields=_PAGE, list=list_revoked, help="List the certificates that were revoked."),
+    Path(
+        "inventory",
+        fields={
+            "name": Text("Only those for this host name, one below it, or this address.", query=True),
+            "ends_before": Text("Only those that end before this time, as 2030-01-31T00:00:00Z.", query=True),
+            "issuer": Text("Only those of this issuer.", query=True),
+            "role": Text("Only those of this role.", query=True),
+            "unreplaced": Bool("Only those whose names no later certificate has.", query=True),
+            "after": Text("Go on where an answer ended: its `after`.", query=True),
+            "limit": Int("At most this many.", default=100, query=True),
+        },
+        read=search,
+        help="Search the certificates that have not ended.",
+    ),
+)

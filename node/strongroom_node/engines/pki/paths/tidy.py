@@ -1,0 +1,393 @@
+"""Tidy: deletion of expired certificates, revocations, issuers and ACME accounts.
+
+Certificates are scanned in order of expiry, so unexpired ones are never read. One record tracks the progress: any node
+can report it, and after a failover the new active node resumes from it.
+"""
+
+import asyncio
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.engines.pki.acme.records import ACCOUNTS_MAX, remove_ended
+from strongroom_node.engines.pki.chains import Verified
+from strongroom_node.engines.pki.crl_publisher import REVOKED
+from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, PKIEngine, directory, open_issuer
+from strongroom_node.engines.pki.ignored_settings import warn_of_inert_settings
+from strongroom_node.engines.pki.inventory import ENDS, delete_certificate
+from strongroom_node.engines.pki.issuer_store import update_chains, verify_signatures
+from strongroom_node.engines.pki.paths.issuers import remove_issuer
+from strongroom_node.engines.pki.x509.validity import shown_moment
+from strongroom_node.sdk.durations import DurationInvalid, format_duration, parse_duration
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.records import Records, apply_request_fields
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+PAGE_MAX: Final = 100
+"""Certificates per transaction: 10 ms of work before other requests can run."""
+REQUEST_SECONDS: Final = 1.0
+"""How long the request itself tidies. The periodic task continues once a minute, for `PERIODIC_SECONDS` each time."""
+PERIODIC_SECONDS: Final = 20.0
+
+_DAY: Final = 24 * 3600
+TARGETS: Final = (
+    "tidy_cert_store",
+    "tidy_revoked_certs",
+    "tidy_invalid_certs",
+    "tidy_revoked_cert_issuer_associations",
+    "tidy_expired_issuers",
+    "tidy_move_legacy_ca_bundle",
+    "tidy_acme",
+    "tidy_revocation_queue",
+    "tidy_cross_cluster_revoked_certs",
+)
+
+
+class Options(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What to tidy, and how many seconds after expiry. A `revoked_safety_buffer` of 0 means `safety_buffer`."""
+
+    acme_account_safety_buffer: int = 30 * _DAY
+    issuer_safety_buffer: int = 365 * _DAY
+    maintain_stored_certificate_counts: bool = False
+    page_size: int = 1000
+    pause_duration: str = "0s"
+    publish_stored_certificate_count_metrics: bool = False
+    revoked_safety_buffer: int = 0
+    safety_buffer: int = 3 * _DAY
+    tidy_acme: bool = False
+    tidy_cert_store: bool = False
+    tidy_expired_issuers: bool = False
+    tidy_invalid_certs: bool = False
+    tidy_move_legacy_ca_bundle: bool = False
+    tidy_revoked_cert_issuer_associations: bool = False
+    tidy_revoked_certs: bool = False
+    tidy_revocation_queue: bool = False
+    tidy_cross_cluster_revoked_certs: bool = False
+    revocation_queue_safety_buffer: int = 2 * _DAY
+
+    @property
+    def has_target(self) -> bool:
+        """Return whether any tidy operation is enabled."""
+        return any(getattr(self, name) for name in TARGETS)
+
+
+class Automatic(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The auto-tidy configuration."""
+
+    enabled: bool = False
+    interval_duration: int = _DAY // 2
+    options: Options = Options()
+    min_startup_backoff_duration: int = 300
+    max_startup_backoff_duration: int = 900
+
+
+class Status(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The progress and counts of the latest tidy operation. `at` is the last index key that was scanned."""
+
+    state: str = "Inactive"
+    options: Options = Options()
+    started: int = 0
+    finished: int = 0
+    at: str = ""
+    certificates: int = 0
+    revocations: int = 0
+    account: str = ""
+    """The last ACME account that was scanned. Accounts are scanned after the certificates."""
+    accounts: int = 0
+    accounts_removed: int = 0
+
+
+STATUS: Final = Records("tidy", Status)
+AUTOMATIC: Final = Records("config/auto-tidy", Automatic)
+_RUNNING: Final = "Running"
+
+
+def status_of(engine: PKIEngine) -> Status:
+    """Return the status of the latest tidy operation."""
+    return STATUS.get(engine.view) or Status()
+
+
+def automatic(engine: PKIEngine) -> Automatic:
+    """Return the auto-tidy configuration."""
+    return AUTOMATIC.get(engine.view) or Automatic()
+
+
+# --- tidying
+
+
+async def begin(engine: PKIEngine, options: Options) -> None:
+    """Start a tidy operation, unless one is running."""
+    with engine.view.transaction() as tx:
+        before = STATUS.get(tx)
+        if before is None or before.state != _RUNNING:
+            STATUS.put(tx, "", before, Status(state=_RUNNING, options=options, started=engine.now()))
+    await tx.commit()
+
+
+async def go_on(engine: PKIEngine, seconds: float) -> None:
+    """Continue the running tidy operation for up to `seconds`, or until it finishes."""
+    clock = asyncio.get_running_loop().time
+    until = clock() + seconds
+    while status_of(engine).state == _RUNNING and clock() < until:
+        expired = _find_expired_issuers(engine.view, status_of(engine).options, engine.now())
+        verified = await verify_signatures(engine, {}, expired) if expired else {}
+        with engine.view.transaction() as tx:
+            before = STATUS.get(tx)
+            if before is None or before.state != _RUNNING:
+                return
+            STATUS.put(tx, "", before, _tidy_page(tx, before, engine.now(), engine.limits().ttl_max, verified))
+        await tx.commit()
+
+
+def _tidy_page(tx: Transaction, status: Status, now: int, life: int, verified: Verified) -> Status:
+    """Tidy one page of expired records and return the new status. `life` is the maximum certificate TTL."""
+    options = status.options
+    buffers = [options.safety_buffer] if options.tidy_cert_store else []
+    buffers += [options.revoked_safety_buffer or options.safety_buffer] if options.tidy_revoked_certs else []
+    last = f"{now - min(buffers):010x}" if buffers else ""
+    keys = [key for key in tx.walk(ENDS.rstrip("/"), status.at, PAGE_MAX) if key < last]
+    certificates = revocations = 0
+    for key in keys:
+        moment, _, serial = key.partition("/")
+        ends, is_revoked = int(moment, 16), tx.get(REVOKED + serial) is not None
+        if _is_due(options, ends, now, is_revoked=is_revoked):
+            delete_certificate(tx, ends, serial)
+            if is_revoked:
+                tx.delete(REVOKED + serial)
+            revocations += is_revoked
+            certificates += not is_revoked
+    status = msgspec.structs.replace(
+        status,
+        at=keys[-1] if keys else status.at,
+        certificates=status.certificates + certificates,
+        revocations=status.revocations + revocations,
+    )
+    if len(keys) == PAGE_MAX:
+        return status
+    if options.tidy_acme:
+        names, removed = remove_ended(tx, status.account, now, options.acme_account_safety_buffer, life)
+        status = msgspec.structs.replace(
+            status,
+            account=names[-1] if names else status.account,
+            accounts=status.accounts + len(names),
+            accounts_removed=status.accounts_removed + removed,
+        )
+        if len(names) == ACCOUNTS_MAX:
+            return status
+    if expired := _find_expired_issuers(tx, options, now):
+        for name in expired:
+            remove_issuer(tx, name)
+        update_chains(tx, verified)
+    return msgspec.structs.replace(status, state="Finished", finished=now)
+
+
+def _is_due(options: Options, ends: int, now: int, *, is_revoked: bool) -> bool:
+    """Return whether to delete a certificate. A revoked one remains until its entry may also leave the CRL."""
+    if not is_revoked:
+        return options.tidy_cert_store and ends < now - options.safety_buffer
+    return options.tidy_revoked_certs and ends < now - (options.revoked_safety_buffer or options.safety_buffer)
+
+
+def _find_expired_issuers(store: StorageView | Transaction, options: Options, now: int) -> list[str]:
+    """Return the ids of the issuers that tidy removes. The default issuer is never among them."""
+    if not options.tidy_expired_issuers:
+        return []
+    known, cutoff = directory(store, ISSUER_DIRECTORY), now - options.issuer_safety_buffer
+    return [name for name in known.names if name != known.default and open_issuer(store, name).ends < cutoff]
+
+
+async def tend(engine: PKIEngine) -> None:
+    """Start auto-tidy if it is due, and continue a running operation. Runs about once a minute on the active node."""
+    status, wanted = status_of(engine), automatic(engine)
+    is_due = engine.now() - status.finished >= wanted.interval_duration
+    if wanted.enabled and status.state != _RUNNING and is_due:
+        await begin(engine, wanted.options)
+    await go_on(engine, PERIODIC_SECONDS)
+
+
+# --- request handlers
+
+
+async def start(engine: PKIEngine, request: Request) -> Response | None:
+    """Start a tidy operation. The response is sent after about a second; the rest runs in the background."""
+    options = _update_options(Options(), request)
+    if not options.has_target:
+        return Response(warnings=[f"No targets to tidy; specify one of {', '.join(TARGETS)}."], status=202)
+    if status_of(engine).state == _RUNNING:
+        return Response(warnings=["Tidy operation already in progress."], status=202)
+    await begin(engine, options)
+    await go_on(engine, REQUEST_SECONDS)
+    started = "Tidy operation successfully started; see tidy-status for its progress."
+    return Response(warnings=[started, *warn_of_inert_settings(request, options, _INERT)], status=202)
+
+
+def _update_options(before: Options, request: Request) -> Options:
+    changes = _read_seconds(request, Options)
+    if request.get("tidy_revocation_list", False):
+        changes["tidy_revoked_certs"] = True
+    if request.has("pause_duration"):
+        with suppress(DurationInvalid):  # earlier releases stored any text
+            changes["pause_duration"] = format_duration(parse_duration(request.fields["pause_duration"] or "0s"))
+    options = apply_request_fields(before, request, **changes)
+    if options.page_size < 1:
+        raise BadRequest("page_size must be at least 1")
+    return options
+
+
+def _read_seconds(request: Request, record: type[msgspec.Struct]) -> dict[str, Any]:
+    """Return the request's durations that a record stores, in whole seconds."""
+    names = (name for name in record.__struct_fields__ if isinstance(_AUTOMATIC.get(name), Duration))
+    return {name: int(request.fields[name]) for name in names if request.has(name)}
+
+
+async def cancel(engine: PKIEngine, _request: Request) -> Response | None:
+    """Cancel the running tidy operation. Deleted records are not restored."""
+    if status_of(engine).state != _RUNNING:
+        return Response(warnings=["Tidy operation cannot be cancelled as none is currently running."])
+    with engine.view.transaction() as tx:
+        before = STATUS.get(tx)
+        if before is not None:
+            STATUS.put(tx, "", before, msgspec.structs.replace(before, state="Cancelled", finished=engine.now()))
+    await tx.commit()
+    return Response(data=_describe_status(engine))
+
+
+async def read_status(engine: PKIEngine, _request: Request) -> Response | None:
+    """Return the progress of the latest tidy operation."""
+    return Response(data=_describe_status(engine))
+
+
+def _describe_status(engine: PKIEngine) -> dict[str, Any]:
+    """Describe the tidy status. Options and counts are null until the first operation."""
+    status = status_of(engine)
+    data = {
+        **_describe_options(status.options),
+        "acme_account_deleted_count": status.accounts_removed,
+        "acme_account_revoked_count": 0,
+        "acme_orders_deleted_count": 0,
+        "cert_store_deleted_count": status.certificates,
+        "cert_metadata_deleted_count": 0,
+        "cmpv2_nonce_deleted_count": 0,
+        "cross_revoked_cert_deleted_count": 0,
+        "missing_issuer_cert_count": 0,
+        "revocation_queue_deleted_count": 0,
+        "revoked_cert_deleted_count": status.revocations,
+        "time_finished": shown_moment(status.finished) if status.finished else None,
+        "time_started": shown_moment(status.started),
+        "total_acme_account_count": status.accounts,
+    }
+    if status.state == "Inactive":
+        data = dict.fromkeys(data)
+    elif status.finished:
+        data["last_auto_tidy_finished"] = data["time_finished"]
+    absent = dict.fromkeys(("current_cert_store_count", "current_revoked_cert_count", "error", "message"))
+    return {**data, **absent, "state": status.state, "internal_backend_uuid": engine.mount.uuid}
+
+
+def _describe_options(options: Options) -> dict[str, Any]:
+    data = msgspec.structs.asdict(options) | dict.fromkeys(_ENTERPRISE_TARGETS, False)
+    return {**data, "revoked_safety_buffer": options.revoked_safety_buffer or options.safety_buffer}
+
+
+def _describe_auto_tidy(wanted: Automatic) -> dict[str, Any]:
+    return {
+        **_describe_options(wanted.options),
+        "enabled": wanted.enabled,
+        "interval_duration": wanted.interval_duration,
+        "min_startup_backoff_duration": wanted.min_startup_backoff_duration,
+        "max_startup_backoff_duration": wanted.max_startup_backoff_duration,
+    }
+
+
+async def read_automatic(engine: PKIEngine, _request: Request) -> Response | None:
+    """Return the auto-tidy configuration."""
+    return Response(data=_describe_auto_tidy(automatic(engine)))
+
+
+async def write_automatic(engine: PKIEngine, request: Request) -> Response | None:
+    """Update the auto-tidy settings that the request provides."""
+    stored = await AUTOMATIC.change(engine, request, _update_auto_tidy)
+    warnings = [text for part in (stored, stored.options) for text in warn_of_inert_settings(request, part, _INERT)]
+    return Response(data=_describe_auto_tidy(stored), warnings=warnings)
+
+
+def _update_auto_tidy(before: Automatic | None, request: Request) -> Automatic:
+    before = before or Automatic()
+    wanted = apply_request_fields(
+        before, request, options=_update_options(before.options, request), **_read_seconds(request, Automatic)
+    )
+    if wanted.enabled and not wanted.options.has_target:
+        raise BadRequest(
+            "Auto-tidy enabled but no tidy operations were requested. Enable at least one tidy operation to be run "
+            f"({' / '.join(TARGETS)})."
+        )
+    if wanted.interval_duration < 1:
+        raise BadRequest("interval_duration must be at least a second")
+    return wanted
+
+
+_SMALL_STEPS: Final = "tidy works in small steps between other requests, so it needs no delay"
+_NO_REPLICATION: Final = "there is no replication between clusters"
+_NO_COUNTS: Final = "stored certificates are not counted; list `certs` or read `inventory`"
+_INERT: Final = {
+    "pause_duration": _SMALL_STEPS,
+    "min_startup_backoff_duration": _SMALL_STEPS,
+    "max_startup_backoff_duration": _SMALL_STEPS,
+    "tidy_revocation_queue": _NO_REPLICATION,
+    "tidy_cross_cluster_revoked_certs": _NO_REPLICATION,
+    "revocation_queue_safety_buffer": _NO_REPLICATION,
+    "maintain_stored_certificate_counts": _NO_COUNTS,
+    "publish_stored_certificate_count_metrics": _NO_COUNTS,
+}
+_ENTERPRISE_TARGETS: Final[dict[str, Field]] = {
+    "tidy_cert_metadata": Ignored("No certificate metadata is stored."),
+    "tidy_cmpv2_nonce_store": Ignored("CMPv2 is not supported; use ACME."),
+}
+_OPTIONS: Final[dict[str, Field]] = {
+    **_ENTERPRISE_TARGETS,
+    "tidy_cert_store": Bool("Remove certificates that have ended."),
+    "tidy_revoked_certs": Bool("Remove revoked certificates that have ended."),
+    "tidy_expired_issuers": Bool("Remove issuers that have ended, but for the default one."),
+    "tidy_invalid_certs": Bool("Taken for compatibility: nothing invalid is stored."),
+    "tidy_revoked_cert_issuer_associations": Bool("Taken for compatibility: revocations always know their issuer."),
+    "tidy_move_legacy_ca_bundle": Bool("Taken for compatibility: there is no such bundle."),
+    "tidy_acme": Bool("Remove ACME accounts whose certificates have ended. Orders go by themselves."),
+    "safety_buffer": Duration("How long after its end a certificate is removed."),
+    "revoked_safety_buffer": Duration("The same for revoked ones; as the other if not given."),
+    "issuer_safety_buffer": Duration("The same for issuers."),
+    "acme_account_safety_buffer": Duration("How long after its last certificate an ACME account is removed."),
+    "page_size": Int("Taken for compatibility: pages have the size that suits the store."),
+    "pause_duration": Text("Taken for compatibility: other requests always have their turn."),
+    "tidy_revocation_list": Bool("Former name of tidy_revoked_certs.", deprecated=True),
+    "tidy_revocation_queue": Bool(f"Without effect: {_NO_REPLICATION}."),
+    "tidy_cross_cluster_revoked_certs": Bool(f"Without effect: {_NO_REPLICATION}."),
+    "revocation_queue_safety_buffer": Duration(f"Without effect: {_NO_REPLICATION}."),
+}
+_AUTOMATIC: Final[dict[str, Field]] = {
+    **_OPTIONS,
+    "enabled": Bool("Whether the mount is tidied by itself."),
+    "interval_duration": Duration("How often."),
+    "min_startup_backoff_duration": Duration(f"Without effect: {_SMALL_STEPS}."),
+    "max_startup_backoff_duration": Duration(f"Without effect: {_SMALL_STEPS}."),
+    "maintain_stored_certificate_counts": Bool("Taken for compatibility."),
+    "publish_stored_certificate_count_metrics": Bool("Taken for compatibility."),
+}
+
+PATHS = (
+    Path("tidy", fields=_OPTIONS, update=start, help="Remove what has ended."),
+    Path("tidy-status", read=read_status, help="Read how far tidying is."),
+    Path("tidy-cancel", update=cancel, help="End tidying."),
+    Path(
+        "config/auto-tidy",
+        fields=_AUTOMATIC,
+        read=read_automatic,
+        update=write_automatic,
+        help="Read and set what is tidied by itself.",
+    ),
+)

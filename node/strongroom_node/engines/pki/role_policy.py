@@ -1,0 +1,482 @@
+"""Role evaluation: the only module that decides whether a name is allowed. Pure.
+
+Every issuance path calls `decide`, which collects all violations in the order in which Vault checks them.
+"""
+
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from typing import Final
+
+import msgspec
+
+from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.x509.name_syntax import (
+    HOST_CHARACTERS_MAX,
+    NameInvalid,
+    Written,
+    is_host,
+    is_mailbox,
+    is_unusual_host,
+    is_uri,
+    is_wild_label,
+    read_address,
+    read_name,
+    to_ascii,
+    written_address,
+)
+from strongroom_node.engines.pki.x509.validity import Lifetime, Limits, Refusal, Refused, Wish, lifetime, shown_moment
+from strongroom_node.sdk.cidr import is_address_allowed
+from strongroom_node.sdk.globs import GlobIndex, matches_any
+
+NAMES_MAX: Final = 100
+"""Maximum names per certificate. Each name adds an entry to the inventory."""
+
+URI_BYTES_MAX: Final = 2048
+COMMON_NAME_CHARACTERS_MAX: Final = 64
+"""RFC 5280, appendix A.1, ub-common-name."""
+
+ASKED_CHARACTERS_MAX: Final = 64 << 10
+"""Limit on all names of a request together, equal to the CSR limit. Each name is compared with each role pattern."""
+
+RSA_BITS_MIN: Final = 2048
+
+_INLINE_COMPARISONS_MAX: Final = 500
+"""Comparisons of a name with a pattern that take about a millisecond at worst."""
+_INLINE_IDNA_CHARACTERS_MAX: Final = 128
+"""Characters whose conversion to Punycode takes about a millisecond."""
+_INDEXES_MAX: Final = 128
+
+_LOCAL: Final = ("localhost", "localdomain")
+_BELOW_LOCAL: Final = tuple(f".{domain}" for domain in _LOCAL)
+
+
+_TOO_MANY: Final = Refusal(
+    f"a certificate has at most {NAMES_MAX} names", f"together they have at most {ASKED_CHARACTERS_MAX} characters"
+)
+_NO_COMMON_NAME: Final = Refusal(
+    'the common_name field is required, or must be provided in a CSR with "use_csr_common_name" set to true, '
+    'unless "require_cn" is set to false',
+    "require_cn: there is no common name",
+)
+_TOO_LONG: Final = f"the common name has more than {COMMON_NAME_CHARACTERS_MAX} characters"
+_NO_MAILBOX: Final = "an email address is a mailbox in ASCII, such as ann@example.com (RFC 5280, section 4.2.1.6)"
+_NO_WISH: Final = Wish()
+_NO_TIME: Final = Lifetime(0, 1)
+
+
+class KeyKind(msgspec.Struct, frozen=True):
+    """A key type (`rsa`, `ec` or `ed25519`) and its size in bits."""
+
+    type: str
+    bits: int
+
+
+class Asked(msgspec.Struct, frozen=True, kw_only=True):
+    """The names and validity requested by an API call and its CSR. `source` is the origin of the SANs."""
+
+    common_name: str = ""
+    serial_number: str = ""
+    names: tuple[str, ...] = ()
+    """Host names and email addresses."""
+    others: tuple[str, ...] = ()
+    """As `<oid>;UTF8:<value>`."""
+    addresses: tuple[str, ...] = ()
+    uris: tuple[str, ...] = ()
+    user_ids: tuple[str, ...] = ()
+    times: Wish = _NO_WISH
+    key: KeyKind | None = None
+    exclude_common_name: bool = False
+    source: str = "the API"
+    keeps_subject: bool = False
+    """Whether the CSR's subject is copied verbatim instead of being built."""
+    unsupported: tuple[str, ...] = ()
+    """Types of the CSR's SANs that a role cannot validate, and that are therefore not issued."""
+
+
+class Allowed(msgspec.Struct, frozen=True, kw_only=True):
+    """The approved names and validity period of a certificate. `others` holds otherName SANs as (OID, value)."""
+
+    common_name: str
+    serial_number: str
+    hosts: tuple[str, ...]
+    emails: tuple[str, ...]
+    addresses: tuple[str, ...]
+    uris: tuple[str, ...]
+    user_ids: tuple[str, ...]
+    others: tuple[tuple[str, str], ...] = ()
+    lifetime: Lifetime = _NO_TIME
+    warnings: tuple[str, ...] = ()
+
+
+def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int) -> Allowed | tuple[Refusal, ...]:
+    """Evaluate a request against a role, and return what to issue or every reason for rejecting the request.
+
+    The role's templates must already be expanded. `display_name` is the display name of the caller's token.
+    """
+    if _exceeds_name_limits(asked):
+        return (_TOO_MANY,)
+    judged: dict[str, str] = {}
+
+    def rule_against(name: str) -> str:
+        if name not in judged:  # the common name is often a host too
+            judged[name] = name_refusal(role, name, display_name)
+        return judged[name]
+
+    wanted, warnings, malformed = _classify_names(role, asked, rule_against)
+    # Most certificates have only a common name and DNS SANs, so skip the rules for name types that are absent.
+    refusals = [] if asked.key is None else list(_check_key(role, asked.key))
+    if not asked.common_name and role.require_cn:
+        refusals.append(_NO_COMMON_NAME)
+    refusals += malformed
+    if asked.common_name:
+        refusals += _check_common_name(role, asked.common_name, rule_against)
+    if asked.serial_number:
+        refusals += _check_serial_number(role, asked.serial_number)
+    refusals += _check_names("subject alternate name", wanted.hosts, rule_against)
+    if wanted.emails or asked.others or wanted.addresses or asked.uris:
+        refusals += _check_names(
+            "email address", wanted.emails, lambda name: rule_against(name) or _check_mailbox(name)
+        )
+        refusals += _check_other_sans(role, asked.others)
+        refusals += _check_ip_sans(role, wanted.addresses, asked.source)
+        refusals += _check_uri_sans(role, asked)
+    times = _NO_TIME
+    try:
+        times = lifetime(role, asked.times, limits, now)
+    except Refused as refused:
+        refusals.append(refused.refusal)
+    refusals += _check_user_ids(role, asked.user_ids)
+    refusals += _check_fixed_limits(asked, wanted, times)
+    if refusals:
+        return tuple(refusals)
+    others = tuple(map(read_other, asked.others))
+    return msgspec.structs.replace(wanted, others=others, lifetime=times, warnings=(*times.warnings, *warnings))
+
+
+def is_expensive(role: Role, asked: Asked) -> bool:
+    """Return whether `decide` may take more than a few milliseconds, and so belongs in a thread."""
+    names = (asked.common_name, *asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
+    text = "".join(names)
+    patterns = (
+        len(role.allowed_domains)
+        + len(role.allowed_uri_sans)
+        + len(role.allowed_other_sans)
+        + len(role.allowed_ip_sans_cidr)
+        + len(role.allowed_user_ids)
+        + len(role.allowed_serial_numbers)
+    )
+    if (len(names) + len(text) // 64) * (patterns + 1) > _INLINE_COMPARISONS_MAX:
+        return True
+    return len(text) > _INLINE_IDNA_CHARACTERS_MAX and not text.isascii()
+
+
+def _exceeds_name_limits(asked: Asked) -> bool:
+    """Return whether the request exceeds the limits on names, beyond which comparisons would take too long."""
+    names = (*asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
+    characters = len(asked.common_name) + len(asked.serial_number) + sum(map(len, names))
+    return len(names) > NAMES_MAX or characters > ASKED_CHARACTERS_MAX
+
+
+def _classify_names(
+    role: Role, asked: Asked, rule_against: Callable[[str], str]
+) -> tuple[Allowed, list[str], list[Refusal]]:
+    """Sort the requested names, the common name included, by SAN type. Also return warnings and syntax errors."""
+    warnings: list[str] = []
+    refusals: list[Refusal] = []
+    hosts, emails, addresses = [], [], [written_address(text) or text for text in asked.addresses]
+    common = [(asked.common_name, True)] if asked.common_name and not asked.exclude_common_name else []
+    others = [(name, False) for name in asked.names]
+    for name, is_common in [*others, *common] if asked.source == "CSR" else [*common, *others]:
+        if "@" in name:
+            is_free_text = is_common and role.cn_validations == ("disabled",) and " " in name
+            if not is_free_text:
+                emails.append(name)
+        elif is_common and (address := written_address(name)):
+            addresses.append(address)
+        elif not is_common and asked.source == "CSR":
+            hosts.append(name)  # a CSR's names are validated as they are, never converted
+        else:
+            try:
+                hosts.append(_convert_common_name(role, name, rule_against) if is_common else _convert_host(role, name))
+            except Refused as refused:
+                refusals.append(refused.refusal)
+    common_name = asked.common_name
+    if not asked.keeps_subject:
+        if len(common_name) > COMMON_NAME_CHARACTERS_MAX:
+            warnings.append(f"{_TOO_LONG}, so it stands among the alternative names only")
+            common_name = ""
+        if asked.unsupported:
+            types = ", ".join(asked.unsupported)
+            warnings.append(f"the CSR's SANs of type {types} were omitted, because a role cannot validate them")
+    classified = Allowed(
+        common_name=common_name,
+        serial_number=asked.serial_number,
+        hosts=tuple(dict.fromkeys(filter(None, hosts))),
+        emails=tuple(dict.fromkeys(emails)),
+        addresses=tuple(dict.fromkeys(addresses)),
+        uris=asked.uris,
+        user_ids=asked.user_ids,
+    )
+    return classified, warnings, refusals
+
+
+def _convert_to_ascii(name: str) -> str:
+    try:
+        return to_ascii(name)
+    except NameInvalid as error:
+        raise Refused(str(error), "a host name has labels of 1 to 63 characters, and no dot at its end") from None
+
+
+def _convert_host(role: Role, name: str) -> str:
+    """Return the DNS SAN for an item of `alt_names`. Raises Refused."""
+    host = _convert_to_ascii(name)
+    if is_host(host) or is_unusual_host(host, allow_underscore=not role.enforce_hostnames):
+        return host
+    raise Refused(
+        f"subject alternate name {name} is not a valid DNS name and cannot be included as a SAN",
+        "alt_names: a label has letters, digits and inner hyphens; underscores need enforce_hostnames=false",
+    )
+
+
+def _convert_common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> str:
+    """Return the DNS SAN for a common name, or "" if it names a person or a thing. Raises Refused."""
+    if " " in name:
+        return ""
+    try:
+        host = _convert_to_ascii(name)
+    except Refused:
+        if name.isascii():
+            raise
+        return ""
+    if is_host(host):
+        return host
+    # `svc_backup` may be a user name, so it must not fail a role that validates SANs but not common names.
+    is_san = is_unusual_host(host, allow_underscore=not role.enforce_hostnames) and not rule_against(host)
+    return host if is_san else ""
+
+
+def _check_mailbox(name: str) -> str:
+    return "" if is_mailbox(name) else f"{_NO_MAILBOX}: {name}"
+
+
+# --- individual rules
+
+
+def _check_key(role: Role, key: KeyKind) -> Iterator[Refusal]:
+    """Check the key of a CSR. A generated key always matches the role."""
+    if role.key_type not in {"any", key.type}:
+        yield Refusal(f"role requires keys of type {role.key_type}", f"key_type: the CSR's key is of type {key.type}")
+    elif key.type == "rsa" and key.bits < RSA_BITS_MIN:
+        yield Refusal("RSA keys < 2048 bits are unsafe and not supported", f"key_bits: the CSR's key has {key.bits}")
+    elif role.key_type != "any" and key.bits < role.key_bits:
+        yield Refusal(
+            f"role requires a minimum of a {role.key_bits}-bit key, but CSR's key is {key.bits} bits",
+            "key_bits: a weaker key than the role's is refused",
+        )
+
+
+def _check_common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> Iterator[Refusal]:
+    if role.cn_validations == ("disabled",):
+        return
+    kind = "email" if "@" in name else "hostname"
+    rule = rule_against(name)
+    if not rule and role.cn_validations and kind not in role.cn_validations:
+        rule = f"cn_validations: {kind} is not among them"
+    if rule:
+        yield Refusal(f"common name {name} not allowed by this role", rule)
+
+
+def _check_names(kind: str, names: tuple[str, ...], rule_against: Callable[[str], str]) -> Iterator[Refusal]:
+    for name in names:
+        if rule := rule_against(name):
+            yield Refusal(f"{kind} {name} not allowed by this role", rule)
+
+
+def name_refusal(role: Role, text: str, display_name: str) -> str:
+    """Return the rule that rejects a host name or an email address, or "" if the role allows it."""
+    try:
+        name = read_name(text)
+    except NameInvalid as error:
+        return f"{error}: {text}"
+    if name.wildcard and not role.allow_wildcard_certificates:
+        return f"allow_wildcard_certificates: {text} is a wildcard"
+    if role.enforce_hostnames and not _is_valid_hostname(name):
+        return f"enforce_hostnames: {text} is no host name"
+    if role.enforce_hostnames and name.is_email and not is_mailbox(f"{text.partition('@')[0]}@{to_ascii(name.host)}"):
+        return f"{_NO_MAILBOX}: {text}"
+    is_allowed = (
+        role.allow_any_name
+        or (role.allow_localhost and _is_localhost(name.host, role.allow_subdomains))
+        or (
+            role.allow_token_displayname
+            and bool(display_name)
+            and _matches_display_name(role, name, display_name.lower())
+        )
+    )
+    return "" if is_allowed else _check_allowed_domains(role, name)
+
+
+def _is_valid_hostname(name: Written) -> bool:
+    if name.wildcard and not is_wild_label(name.wildcard):
+        return False
+    try:
+        return (not name.host and bool(name.wildcard)) or is_host(to_ascii(name.host))
+    except NameInvalid:
+        return False
+
+
+def _is_localhost(host: str, with_subdomains: bool) -> bool:
+    return host in _LOCAL or (with_subdomains and host.endswith(_BELOW_LOCAL))
+
+
+def _matches_display_name(role: Role, name: Written, display_name: str) -> bool:
+    if name.text.lower() == display_name:
+        return True
+    if not role.allow_subdomains:
+        return False
+    _, _, mail_domain = display_name.partition("@")
+    if name.is_email and mail_domain and name.host.endswith(f".{mail_domain}"):
+        return True
+    return name.host.endswith(f".{display_name}") or (bool(name.wildcard) and name.host == display_name)
+
+
+@lru_cache(maxsize=_INDEXES_MAX)
+def _index_domains(allowed_domains: tuple[str, ...]) -> tuple[frozenset[str], GlobIndex]:
+    domains = [domain.lower() for domain in allowed_domains if domain]
+    return frozenset(domains), GlobIndex(domain for domain in domains if "*" in domain)
+
+
+def _list_parents(name: Written) -> Iterator[str]:
+    """Yield the domains that a name is a subdomain of, up to the length of a valid host name."""
+    if name.wildcard:
+        yield name.host
+    parent = name.host[-HOST_CHARACTERS_MAX - 1 :]
+    while parent := parent.partition(".")[2]:
+        yield parent
+
+
+def _check_allowed_domains(role: Role, name: Written) -> str:
+    """Return the rule that excludes a name from the role's domains, or "" if the name belongs to one."""
+    domains, globs = _index_domains(role.allowed_domains)
+    text = name.text.lower()
+    reason = ""
+    if text in domains or name.mail_domain in domains:
+        if role.allow_bare_domains:
+            return ""
+        reason = f"allow_bare_domains: {name.text} is one of the domains, and the role has allow_bare_domains=false"
+    if parent := next(filter(domains.__contains__, _list_parents(name)), ""):
+        if role.allow_subdomains:
+            return ""
+        reason = reason or f"allow_subdomains: {name.text} is below {parent}, and the role has allow_subdomains=false"
+    if glob := globs.find(text):
+        if role.allow_glob_domains:
+            return ""
+        reason = reason or f"allow_glob_domains: {name.text} fits {glob}, and the role has allow_glob_domains=false"
+    return reason or f"allowed_domains: {name.text} belongs to none of them"
+
+
+def _check_serial_number(role: Role, number: str) -> Iterator[Refusal]:
+    if not matches_any(number, role.allowed_serial_numbers):
+        yield Refusal(f"serial_number {number} not allowed by this role", "allowed_serial_numbers: no pattern fits")
+
+
+def _check_other_sans(role: Role, texts: tuple[str, ...]) -> Iterator[Refusal]:
+    try:
+        others = [read_other(text) for text in texts]
+    except NameInvalid as error:
+        yield Refusal(f"could not parse requested other SAN: {error}", "other_sans: <oid>;UTF8:<value>")
+        return
+    if role.allowed_other_sans == ("*",):
+        return
+    allowed = [read_other(text) for text in role.allowed_other_sans]
+    for number, value in others:
+        patterns = [pattern for known, pattern in allowed if known == number]
+        if not patterns:
+            yield Refusal(
+                f"other SAN OID {number} not allowed by this role", f"allowed_other_sans: {number} is not among them"
+            )
+        elif not matches_any(value, patterns):
+            yield Refusal(
+                f"other SAN {value} not allowed for OID {number} by this role", "allowed_other_sans: no pattern fits"
+            )
+
+
+def read_other(text: str) -> tuple[str, str]:
+    """Parse `<oid>;UTF8:<value>` into the OID and the value. Raises NameInvalid."""
+    number, semicolon, rest = text.partition(";")
+    kind, colon, value = rest.partition(":")
+    if not semicolon or not colon:
+        raise NameInvalid(f'expected a {"colon" if semicolon else "semicolon"} in other SAN "{text[:200]}"')
+    if kind.lower() not in {"utf8", "utf-8"}:
+        raise NameInvalid(f'only utf8 other SANs are supported; found non-supported type in other SAN "{text[:200]}"')
+    return number, value
+
+
+def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[Refusal]:
+    strange = [text for text in addresses if read_address(text) is None]
+    for text in strange:
+        yield Refusal(f'the value "{text}" is not a valid IP address', "ip_sans: an address has no name and no mask")
+    if addresses and not role.allow_ip_sans:
+        yield Refusal(
+            f"IP Subject Alternative Names are not allowed in this role, but was provided via {source}",
+            "allow_ip_sans: the role has allow_ip_sans=false",
+        )
+        return
+    for text in addresses:
+        if text not in strange and not is_address_allowed(text, role.allowed_ip_sans_cidr):
+            yield Refusal(
+                f'the IP address "{text}" is not allowed in this role', "allowed_ip_sans_cidr: it lies in no block"
+            )
+
+
+def _check_uri_sans(role: Role, asked: Asked) -> Iterator[Refusal]:
+    if asked.uris and not role.allowed_uri_sans:
+        yield Refusal(
+            f"URI Subject Alternative Names are not allowed in this role, but were provided via {asked.source}",
+            "allowed_uri_sans: it is empty",
+        )
+        return
+    globs = GlobIndex(role.allowed_uri_sans if asked.uris else ())
+    for uri in asked.uris:
+        if globs.find(uri) is None:
+            yield Refusal(
+                f"URI Subject Alternative Names were provided via {asked.source} which are not valid for this role",
+                f"allowed_uri_sans: no pattern fits {uri[:200]}",
+            )
+        elif len(uri) > URI_BYTES_MAX or not is_uri(uri):
+            yield Refusal(
+                f'the provided URI Subject Alternative Name "{uri[:200]}" is not a valid URI',
+                f"uri_sans: a URI follows RFC 3986, has a scheme, and has at most {URI_BYTES_MAX} characters of ASCII",
+            )
+
+
+def _check_user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[Refusal]:
+    if not user_ids:
+        return
+    globs = GlobIndex(map(str.lower, role.allowed_user_ids))
+    for user_id in user_ids:
+        if globs.find(user_id.lower()) is None:
+            yield Refusal(f"user_id {user_id} is not allowed by this role", "allowed_user_ids: no pattern fits")
+
+
+def _check_fixed_limits(asked: Asked, wanted: Allowed, times: Lifetime) -> Iterator[Refusal]:
+    """Check the limits that no role can lift: a valid period, the number of names and the common name's length."""
+    if times.begins >= times.ends:
+        relation = "equal to" if times.begins == times.ends else "later than"
+        yield Refusal(
+            f"The certificate's Not Before ({shown_moment(times.begins)}) is {relation} the certificate's Not After "
+            f"({shown_moment(times.ends)})",
+            "not_before: a certificate begins before it ends",
+        )
+    names = (*wanted.hosts, *wanted.emails, *wanted.addresses, *wanted.uris)
+    if len(names) > NAMES_MAX:
+        yield _TOO_MANY
+    if asked.common_name != wanted.common_name and not _is_among_sans(asked.common_name, wanted):
+        yield Refusal(_TOO_LONG, "common_name: a longer one fits into no subject, and has to be an alternative name")
+
+
+def _is_among_sans(name: str, wanted: Allowed) -> bool:
+    try:
+        return name in wanted.emails or to_ascii(name) in wanted.hosts
+    except NameInvalid:
+        return False

@@ -1,0 +1,1 @@
+"""Parse, build and sign X.509 certificates, CSRs and CRLs. No storage and no I/O."""

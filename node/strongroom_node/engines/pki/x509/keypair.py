@@ -1,0 +1,180 @@
+"""Private keys: their types, generation, parsing and encoding."""
+
+from functools import cache
+from typing import Any, Final, cast
+
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
+
+from strongroom_node.engines.pki.role_policy import RSA_BITS_MIN, KeyKind
+from strongroom_node.sdk.certificates import UNREADABLE, Block, encode_pem
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.keys import PRIVATE_KEY_BYTES_MAX, is_pss_only, load_private_key, validate_private_key
+
+Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
+
+RSA_BITS: Final = (2048, 3072, 4096, 8192)
+CURVES: Final[dict[int, ec.EllipticCurve]] = {
+    224: ec.SECP224R1(),
+    256: ec.SECP256R1(),
+    384: ec.SECP384R1(),
+    521: ec.SECP521R1(),
+}
+_ON_CURVE: Final = {curve.name: KeyKind("ec", bits) for bits, curve in CURVES.items()}
+HASHES: Final[dict[int, hashes.SHA256 | hashes.SHA384 | hashes.SHA512]] = {
+    256: hashes.SHA256(),
+    384: hashes.SHA384(),
+    512: hashes.SHA512(),
+}
+_CLASSES: Final = {
+    "rsa": (rsa.RSAPrivateKey, rsa.RSAPublicKey),
+    "ec": (ec.EllipticCurvePrivateKey, ec.EllipticCurvePublicKey),
+    "ed25519": (ed25519.Ed25519PrivateKey, ed25519.Ed25519PublicKey),
+}
+_BITS_DEFAULT: Final = {"rsa": 2048, "ec": 256}
+_UNCOMPRESSED: Final = b"\x04"
+"""The first byte of an uncompressed point (SEC 1, section 2.3.3)."""
+_LABELS: Final = {"rsa": "RSA PRIVATE KEY", "ec": "EC PRIVATE KEY"}
+PRIVATE_LABELS: Final = ("PRIVATE KEY", *_LABELS.values())
+PSS_ONLY: Final = (
+    "a CA key that is restricted to RSA-PSS (id-RSASSA-PSS) is not supported; use a plain RSA key with use_pss=true"
+)
+
+
+def wanted_kind(name: str, bits: int) -> KeyKind:
+    """Validate a requested key type and size; 0 bits selects the default. Raises BadRequest."""
+    if name in {"any", "ed25519"}:
+        return KeyKind(name, 0)
+    if name not in _BITS_DEFAULT:
+        raise BadRequest(f"unknown key type {name[:32]}")
+    bits = bits or _BITS_DEFAULT[name]
+    if name == "rsa" and bits < RSA_BITS_MIN:
+        raise BadRequest(f"RSA keys < {RSA_BITS_MIN} bits are unsafe and not supported: got {bits}")
+    if bits not in (RSA_BITS if name == "rsa" else CURVES):
+        raise BadRequest(f"unsupported bit length for {name.upper()} key: {bits}")
+    return KeyKind(name, bits)
+
+
+def wanted_hash_bits(kind: str, bits: int) -> int:
+    """Validate the hash size for RSA signatures. Other key types determine their own hash. Raises BadRequest."""
+    if kind in {"any", "ed25519"}:
+        return 0
+    if kind == "ec":
+        return bits
+    if (bits or 256) not in HASHES:
+        raise BadRequest(f"unsupported hash signature algorithm: {bits}")
+    return bits or 256
+
+
+def make(kind: KeyKind) -> Private:
+    """Generate a private key. RSA takes 70 ms or more."""
+    if kind.type == "rsa":
+        return rsa.generate_private_key(65537, kind.bits)
+    return ec.generate_private_key(CURVES[kind.bits]) if kind.type == "ec" else ed25519.Ed25519PrivateKey.generate()
+
+
+def family(key: object) -> str:
+    """Return `rsa`, `ec` or `ed25519` for a key, or "" for any other type."""
+    return _classify_key_class(type(key))  # type: ignore[arg-type]  # a class can be hashed
+
+
+@cache
+def _classify_key_class(kind: Any) -> str:
+    """Return the family of a key class. Cached, because checks against the library's abstract classes are slow."""
+    return next((name for name, classes in _CLASSES.items() if issubclass(kind, classes)), "")
+
+
+def kind_of(key: Any) -> KeyKind:
+    """Return the type and size of a key. Raise BadRequest if the type is not supported."""
+    found = family(key)
+    if found == "ec" and (kind := _ON_CURVE.get(key.curve.name)) is not None:
+        return kind
+    if found in {"rsa", "ed25519"}:
+        return KeyKind(found, key.key_size if found == "rsa" else 0)
+    raise BadRequest("unknown key type: keys are rsa, ec on a NIST curve or ed25519")
+
+
+def private_der(key: Private) -> bytes:
+    """Encode a private key for storage, as PKCS#8 DER."""
+    return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
+
+
+def public_der(key: Public) -> bytes:
+    """Encode a public key as a DER SubjectPublicKeyInfo."""
+    return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+
+
+def public_beside(key: Private, written: Block) -> bytes:
+    """Return the SubjectPublicKeyInfo of a private key. For EC, reuse the point at the end of its encoding."""
+    if not isinstance(key, ec.EllipticCurvePrivateKey):
+        return public_der(key.public_key())
+    start, size = _compute_point_prefix(key.key_size)
+    return start + written.der[-size:]
+
+
+def public_as_written(key: Public, kind: KeyKind, written: bytes) -> bytes:
+    """Return the canonical SubjectPublicKeyInfo of a key parsed from `written`, reusing those bytes if possible."""
+    if kind.type == "ec":
+        start, size = _compute_point_prefix(kind.bits)
+        if len(written) == len(start) + size and written.startswith(start + _UNCOMPRESSED):
+            return written
+    return public_der(key)
+
+
+@cache
+def _compute_point_prefix(bits: int) -> tuple[bytes, int]:
+    """Return the SubjectPublicKeyInfo bytes that precede a curve's point, and the size of the point."""
+    size = 1 + 2 * ((bits + 7) // 8)  # SEC 1, section 2.3.3
+    return public_der(ec.derive_private_key(1, CURVES[bits]).public_key())[:-size], size
+
+
+def load_private(der: bytes) -> Private:
+    """Load a trusted, stored key without validating it."""
+    return cast("Private", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
+
+
+def parse_private(block: Block) -> Private:
+    """Parse a request's private key and check its type and size, without validating it. Raises BadRequest."""
+    try:
+        key = load_private_key(block.der)
+    except UNREADABLE:
+        raise BadRequest(
+            "the private key cannot be read; it must be an RSA, EC or Ed25519 key of at most "
+            f"{PRIVATE_KEY_BYTES_MAX} bytes, in PKCS#8, PKCS#1 or SEC 1 without a password"
+        ) from None
+    kind = kind_of(key)
+    if kind.type == "rsa":
+        wanted_kind("rsa", kind.bits)
+    return cast("Private", key)
+
+
+def validate_private(key: Private) -> None:
+    """Prove with one signature that a private key belongs to its public key. Blocks; raises BadRequest."""
+    try:
+        validate_private_key(key)
+    except ValueError as error:
+        raise BadRequest(f"the private key is invalid: {error}") from None
+
+
+def read_private(block: Block) -> Private:
+    """Parse and validate a CA key that is being imported. Blocks for one signature; raises BadRequest."""
+    if is_pss_only(block.der):
+        raise BadRequest(f"unable to import the private key: {PSS_ONLY}")
+    key = parse_private(block)
+    validate_private(key)
+    return key
+
+
+def key_block(key: Private, form: str) -> Block:
+    """Encode a private key for a response, in its type's traditional format or in PKCS#8."""
+    label = _LABELS.get(kind_of(key).type)
+    if form == "pkcs8" or label is None:
+        return Block("PRIVATE KEY", private_der(key))
+    return Block(label, key.private_bytes(Encoding.DER, PrivateFormat.TraditionalOpenSSL, NoEncryption()))
+
+
+def key_text(key: Private, form: str) -> str:
+    """Encode a private key like `key_block`, as PEM without a trailing newline."""
+    return encode_pem(*key_block(key, form))

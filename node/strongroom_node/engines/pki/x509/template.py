@@ -1,0 +1,224 @@
+"""Build the subject and the extensions of a certificate, in the order and encoding that Vault uses. Pure."""
+
+from collections.abc import Collection, Iterable
+from functools import lru_cache
+from ipaddress import ip_address
+from typing import Final
+
+import msgspec
+from cryptography import x509
+from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, ExtensionOID, NameOID
+
+from strongroom_node.engines.pki.records import Addresses, Role
+from strongroom_node.engines.pki.role_policy import Allowed
+from strongroom_node.engines.pki.x509 import der
+from strongroom_node.engines.pki.x509.csr import CSR
+from strongroom_node.engines.pki.x509.extensions import (
+    DNS,
+    EMAIL,
+    IP,
+    KEY_USAGES,
+    OTHER_NAME,
+    URI,
+    BasicConstraints,
+    check_extensions,
+    decode_basic_constraints,
+)
+from strongroom_node.engines.pki.x509.policies import read_oid, read_policy
+from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, encode_rdn
+from strongroom_node.sdk.errors import BadRequest
+
+ENCODED_MAX: Final = 512
+"""Number of roles and URL sets whose encoding is cached: at most 1 MB. A mount has few in active use."""
+
+_USAGES: Final = {name.lower(): name for name in KEY_USAGES}
+_EXTENDED: Final = {
+    "any": ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
+    "serverauth": ExtendedKeyUsageOID.SERVER_AUTH,
+    "clientauth": ExtendedKeyUsageOID.CLIENT_AUTH,
+    "codesigning": ExtendedKeyUsageOID.CODE_SIGNING,
+    "emailprotection": ExtendedKeyUsageOID.EMAIL_PROTECTION,
+    "ipsecendsystem": x509.ObjectIdentifier("1.3.6.1.5.5.7.3.5"),
+    "ipsectunnel": x509.ObjectIdentifier("1.3.6.1.5.5.7.3.6"),
+    "ipsecuser": x509.ObjectIdentifier("1.3.6.1.5.5.7.3.7"),
+    "timestamping": ExtendedKeyUsageOID.TIME_STAMPING,
+    "ocspsigning": ExtendedKeyUsageOID.OCSP_SIGNING,
+    "microsoftservergatedcrypto": x509.ObjectIdentifier("1.3.6.1.4.1.311.10.3.3"),
+    "netscapeservergatedcrypto": x509.ObjectIdentifier("2.16.840.1.113730.4.1"),
+}
+_FLAGS: Final = {
+    "server_flag": "serverauth",
+    "client_flag": "clientauth",
+    "code_signing_flag": "codesigning",
+    "email_protection_flag": "emailprotection",
+}
+_SUBJECT: Final = {
+    "country": NameOID.COUNTRY_NAME,
+    "province": NameOID.STATE_OR_PROVINCE_NAME,
+    "locality": NameOID.LOCALITY_NAME,
+    "street_address": NameOID.STREET_ADDRESS,
+    "postal_code": NameOID.POSTAL_CODE,
+    "organization": NameOID.ORGANIZATION_NAME,
+    "ou": NameOID.ORGANIZATIONAL_UNIT_NAME,
+}
+"""In Go's order. Kafka, MongoDB and proxies compare subjects as strings, so a migration must not change it."""
+
+ISSUER_EXTENSIONS: Final = frozenset(
+    {
+        ExtensionOID.AUTHORITY_KEY_IDENTIFIER,
+        ExtensionOID.AUTHORITY_INFORMATION_ACCESS,
+        ExtensionOID.CRL_DISTRIBUTION_POINTS,
+        ExtensionOID.FRESHEST_CRL,
+    }
+)
+"""Extensions that describe the issuer. They are never copied from a CSR or from another certificate."""
+_NOT_COPIED: Final = ISSUER_EXTENSIONS | {
+    ExtensionOID.SUBJECT_KEY_IDENTIFIER,
+    ExtensionOID.BASIC_CONSTRAINTS,
+    ExtensionOID.NAME_CONSTRAINTS,
+}
+
+Extensions = dict[x509.ObjectIdentifier, bytes]
+"""DER-encoded extensions by OID."""
+
+
+class Contents(msgspec.Struct, frozen=True):
+    """The contents of a certificate apart from its key and issuer. The subject is DER; times are Unix seconds."""
+
+    subject: bytes
+    begins: int
+    ends: int
+    extensions: Extensions
+
+
+def _encode_subject(role: Role, allowed: Allowed) -> bytes:
+    """Encode the subject. Raises BadRequest."""
+    rdns = _encode_role(role)[0]
+    if allowed.common_name:
+        rdns += encode_rdn(NameOID.COMMON_NAME, (allowed.common_name,))
+    if allowed.serial_number:
+        if not allowed.serial_number.isprintable():
+            raise BadRequest("the subject cannot be written: serial_number has a control character")
+        rdns += encode_rdn(NameOID.SERIAL_NUMBER, (allowed.serial_number,))
+    for user_id in allowed.user_ids:
+        rdns += encode_rdn(NameOID.USER_ID, (user_id,))
+    return der.element(der.SEQUENCE, rdns)
+
+
+def _encode_alternative_names(allowed: Allowed) -> bytes:
+    """Encode the SANs that `decide` allowed, or return b"" if there are none. Raises BadRequest."""
+    names = [_encode_other_name(oid, value) for oid, value in allowed.others]
+    names += [der.element(DNS, host.encode("ascii")) for host in sorted(allowed.hosts)]
+    names += [der.element(EMAIL, email.encode("ascii")) for email in sorted(allowed.emails)]
+    names += [der.element(IP, ip_address(address).packed) for address in allowed.addresses]
+    names += [der.element(URI, uri.encode("ascii")) for uri in allowed.uris]
+    return der.element(der.SEQUENCE, b"".join(names)) if names else b""
+
+
+def _encode_other_name(oid: str, value: str) -> bytes:
+    explicit_value = der.element(0xA0, der.element(der.UTF8_STRING, value.encode()))
+    return der.element(OTHER_NAME, der.encode_oid(read_oid(oid)) + explicit_value)
+
+
+def parse_key_usage(names: Iterable[str]) -> set[str]:
+    """Return the canonical names of key usages, without the unknown ones."""
+    return {usage for name in names if (usage := _USAGES.get(name.strip().lower())) is not None}
+
+
+def list_unknown_usages(role: Role) -> list[str]:
+    """Return a warning for each key usage of a role that has no effect."""
+    return [
+        f'unknown {field} "{name[:64]}" was ignored'
+        for field, known in (("key_usage", _USAGES), ("ext_key_usage", _EXTENDED))
+        for name in getattr(role, field)
+        if name.strip() and name.strip().lower() not in known
+    ]
+
+
+def add_key_usage(extensions: Extensions, usages: Collection[str]) -> None:
+    """Set the key usage, unless `usages` is empty."""
+    if usages:
+        flags = [name in usages for name in KEY_USAGES]
+        if "KeyAgreement" not in usages:
+            flags[-2:] = False, False  # EncipherOnly and DecipherOnly are undefined without it
+        _add_extension(extensions, x509.KeyUsage(*flags), critical=True)
+
+
+def add_basic_constraints(extensions: Extensions, constraints: BasicConstraints, *, critical: bool = True) -> None:
+    """Set the basic constraints."""
+    _add_extension(extensions, x509.BasicConstraints(*constraints), critical=critical)
+
+
+def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
+    names = {name for flag, name in _FLAGS.items() if getattr(role, flag)}
+    names |= {name.strip().lower() for name in role.ext_key_usage}
+    usages = [oid for name, oid in _EXTENDED.items() if name in names]
+    usages += [read_oid(text) for text in role.ext_key_usage_oids]
+    return x509.ExtendedKeyUsage(dict.fromkeys(usages)) if usages else None
+
+
+@lru_cache(maxsize=ENCODED_MAX)
+def address_extensions(addresses: Addresses) -> Extensions:
+    """Encode the AIA, CRL distribution points and freshest CRL extensions. The result is cached: do not modify it."""
+    places = [(AuthorityInformationAccessOID.OCSP, url) for url in addresses.ocsp_servers]
+    places += [(AuthorityInformationAccessOID.CA_ISSUERS, url) for url in addresses.issuing_certificates]
+    made: Extensions = {}
+    if places:
+        access = [x509.AccessDescription(kind, x509.UniformResourceIdentifier(url)) for kind, url in places]
+        _add_extension(made, x509.AuthorityInformationAccess(access))
+    if addresses.crl_distribution_points:
+        _add_extension(made, x509.CRLDistributionPoints(_build_distribution_points(addresses.crl_distribution_points)))
+    if addresses.delta_crl_distribution_points:
+        _add_extension(made, x509.FreshestCRL(_build_distribution_points(addresses.delta_crl_distribution_points)))
+    return made
+
+
+def _build_distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoint]:
+    return [x509.DistributionPoint([x509.UniformResourceIdentifier(url)], None, None, None) for url in urls]
+
+
+@lru_cache(maxsize=ENCODED_MAX)
+def _encode_role(role: Role) -> tuple[bytes, Extensions]:
+    """Encode the RDNs and the extensions that all certificates of a role share. Raises BadRequest."""
+    if any(country and not (len(country) == 2 and country.isascii()) for country in role.country):
+        raise BadRequest("the subject cannot be written: country has codes of two letters, such as DE")
+    rdns = b"".join(encode_rdn(oid, set(getattr(role, field)) - {""}) for field, oid in _SUBJECT.items())
+    extensions: Extensions = {}
+    if role.basic_constraints_valid_for_non_ca:
+        add_basic_constraints(extensions, BasicConstraints(is_ca=False))
+    add_key_usage(extensions, parse_key_usage(role.key_usage))
+    if (extended := _build_extended_key_usage(role)) is not None:
+        _add_extension(extensions, extended)
+    if role.policy_identifiers:
+        _add_extension(extensions, x509.CertificatePolicies(map(read_policy, role.policy_identifiers)))
+    return rdns, extensions
+
+
+def leaf_contents(role: Role, allowed: Allowed, addresses: Addresses, csr: CSR | None = None) -> Contents:
+    """Build the contents of a leaf certificate. The subject and extensions of `csr` are copied. Raises BadRequest."""
+    names, extensions = _encode_alternative_names(allowed), _encode_role(role)[1].copy()
+    subject = _encode_subject(role, allowed) if csr is None else csr.subject.encoded
+    if names:
+        oid, is_critical = ExtensionOID.SUBJECT_ALTERNATIVE_NAME, subject == EMPTY_NAME.encoded
+        extensions[oid] = der.encoded_extension(oid, names, critical=is_critical)  # RFC 5280, section 4.1.2.6
+    if csr is not None:
+        _copy_extensions(csr, extensions)
+    extensions.update(address_extensions(addresses))
+    return Contents(subject, allowed.lifetime.begins, allowed.lifetime.ends, extensions)
+
+
+def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
+    """Copy a CSR's extensions, except those that would make the requester a CA or that describe the issuer."""
+    try:
+        check_extensions(csr.extensions)
+    except der.DERInvalid as error:
+        raise BadRequest(f"an extension of the CSR is not valid in a certificate: {error}") from None
+    extensions.update({oid: each.encode() for oid, each in csr.extensions.items() if oid not in _NOT_COPIED})
+    constraints = decode_basic_constraints(csr.extensions)
+    if constraints is not None and not constraints.is_ca:
+        is_critical = csr.extensions[ExtensionOID.BASIC_CONSTRAINTS].is_critical
+        add_basic_constraints(extensions, BasicConstraints(is_ca=False), critical=is_critical)
+
+
+def _add_extension(made: Extensions, extension: x509.ExtensionType, *, critical: bool = False) -> None:
+    made[extension.oid] = der.extension(extension, critical=critical)

@@ -1,0 +1,245 @@
+"""SSH certificates for the caller's public key or for a generated key pair."""
+
+import hashlib
+import re
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+from strongroom_node.engines.ssh import keypair
+from strongroom_node.engines.ssh.ca import authority_of
+from strongroom_node.engines.ssh.certificate import TYPES, Contents, sign
+from strongroom_node.engines.ssh.engine import SigningRole, SSHEngine, unknown_role, words
+from strongroom_node.engines.ssh.keypair import Public
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Duration, Field, Int, KeyValue, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_storage.crypto.entropy import random_bytes
+
+PRINCIPALS_MAX: Final = 256
+"""OpenSSH's limit on principals per certificate (SSHKEY_CERT_MAX_PRINCIPALS)."""
+
+TEXT_BYTES_MAX: Final = 16 << 10
+"""Maximum size of all strings in a certificate together. Servers reject large certificates."""
+_TOO_LONG: Final = f"key_id, principals and options have more than {TEXT_BYTES_MAX} bytes together"
+
+_DOT: Final = re.compile(r"\.")
+_PLACEHOLDER: Final = re.compile(r"\{\{\s*(\w+)\s*\}\}")
+
+
+async def sign_key(engine: SSHEngine, request: Request) -> Response | None:
+    """Sign the caller's public key."""
+    role = _get_signing_role(engine, request)
+    if not (text := request.get("public_key", "")):
+        raise BadRequest("missing public_key")
+    public = keypair.read_public(text)
+    keypair.check_lengths(public, role.allowed_user_key_lengths)
+    return await _sign_certificate(engine, request, role, public)
+
+
+async def issue(engine: SSHEngine, request: Request) -> Response | None:
+    """Generate a key pair and sign it. The private key is returned but not stored."""
+    role = _get_signing_role(engine, request)
+    wanted = keypair.wanted(request.get("key_type"), request.get("key_bits"), rsa_bits=2048)
+    private = await engine.system.run_long(wanted.make)
+    keypair.check_lengths(private.public_key(), role.allowed_user_key_lengths)
+    response = await _sign_certificate(engine, request, role, private.public_key())
+    response.data = {
+        **(response.data or {}),
+        "private_key": keypair.private_text(private),
+        "private_key_type": wanted.name,
+    }
+    return response
+
+
+def _get_signing_role(engine: SSHEngine, request: Request) -> SigningRole:
+    name = request.fields["role"]
+    role = engine.role(name)
+    if role is None:
+        raise unknown_role(name)
+    if not isinstance(role, SigningRole):
+        raise BadRequest(f"role {name} is for one-time passwords, it signs nothing")
+    return role
+
+
+async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRole, public: Public) -> Response:
+    authority = authority_of(engine)
+    _check_request_size(request)
+    now, serial = int(engine.system.now()), int.from_bytes(random_bytes(8), "big")
+    response = Response()
+    contents = Contents(
+        type=_select_cert_type(request, role),
+        public=public,
+        serial=serial,
+        key_id=_build_key_id(request, role, public),
+        principals=_select_principals(engine, request, role),
+        begins=max(0, now - role.not_before_duration),
+        ends=now + _select_ttl(engine, request, role),
+        critical_options=_select_critical_options(request, role),
+        extensions=_select_extensions(engine, request, role, response),
+    )
+    _check_certificate_size(contents)
+    job = partial(sign, contents, authority.private, role.algorithm_signer)
+    response.data = {
+        "serial_number": f"{serial:x}",
+        "signed_key": await engine.system.run_blocking(job) if authority.is_slow else job(),
+    }
+    return response
+
+
+def _check_request_size(request: Request) -> None:
+    """Reject an oversized request before each of its names is compared with each name that the role allows."""
+    options = (*request.get("critical_options", {}).items(), *request.get("extensions", {}).items())
+    texts = (request.get("valid_principals", ""), *(text for option in options for text in option))
+    if sum(map(len, texts)) > TEXT_BYTES_MAX:
+        raise BadRequest(_TOO_LONG)
+
+
+def _check_certificate_size(contents: Contents) -> None:
+    options = (*contents.critical_options.items(), *contents.extensions.items())
+    texts = (contents.key_id, *contents.principals, *(text for option in options for text in option))
+    if sum(len(text.encode()) for text in texts) > TEXT_BYTES_MAX:
+        raise BadRequest(_TOO_LONG)
+
+
+def _select_cert_type(request: Request, role: SigningRole) -> str:
+    asked = str(request.get("cert_type"))
+    if asked not in TYPES:
+        raise BadRequest("cert_type must be either 'user' or 'host'")
+    if not (role.allow_user_certificates if asked == "user" else role.allow_host_certificates):
+        raise BadRequest(f"cert_type '{asked}' is not allowed by role")
+    return asked
+
+
+def _build_key_id(request: Request, role: SigningRole, public: Public) -> str:
+    """Return the key ID, which servers log when the certificate is used."""
+    if asked := request.get("key_id", ""):
+        if not role.allow_user_key_ids:
+            raise BadRequest("setting key_id is not allowed by role")
+        return str(asked)
+    name = "" if request.auth is None else request.auth.display_name
+    values = {
+        "token_display_name": name,
+        "role_name": request.fields["role"],
+        "public_key_hash": hashlib.sha256(keypair.public_blob(public)).hexdigest(),
+    }
+    usual = "vault-{{token_display_name}}-{{public_key_hash}}" if name else "vault-{{public_key_hash}}"
+    return _PLACEHOLDER.sub(lambda found: values.get(found[1], found[0]), role.key_id_format or usual)
+
+
+def _select_ttl(engine: SSHEngine, request: Request, role: SigningRole) -> int:
+    longest = int(role.max_ttl or engine.system.max_lease_ttl())
+    asked = int(request.get("ttl", 0))
+    if asked > longest:
+        raise BadRequest(f"ttl is larger than maximum allowed {longest}")
+    return asked or min(int(role.ttl or engine.system.default_lease_ttl()), longest)
+
+
+# --- principals, critical options and extensions
+
+
+def _select_principals(engine: SSHEngine, request: Request, role: SigningRole) -> list[str]:
+    """Return the certificate's principals. Raise BadRequest if the role does not allow one of them."""
+    is_host = request.get("cert_type") == "host"
+    allowed, is_templated = (
+        (role.allowed_domains, role.allowed_domains_template)
+        if is_host
+        else (role.allowed_users, role.allowed_users_template)
+    )
+    asked = sorted(set(words(request.get("valid_principals", ""))))
+    if not asked and not is_host:
+        asked = words(role.default_user)
+        if role.default_user_template:
+            asked = [_expand_template(engine, request, text) for text in asked]
+    if not asked and not role.allow_empty_principals:
+        raise BadRequest(
+            "refusing to issue unsafe, globally-valid certificate with no principals specified; set valid_principals "
+            "or default_user, or allow_empty_principals on the role"
+        )
+    if len(asked) > PRINCIPALS_MAX:
+        raise BadRequest(f"a certificate has at most {PRINCIPALS_MAX} principals")
+    if not asked or allowed.strip() == "*":
+        return asked
+    names = frozenset(words(allowed))
+    if is_templated:
+        names = frozenset(filter(None, (engine.fill(request, text) for text in names)))
+    if not names:
+        raise BadRequest("role is not configured to allow any principals")
+    longest = max(map(len, names)) if is_host else 0
+    for name in asked:
+        if not (_is_host_allowed(name, names, longest, role) if is_host else name in names):
+            raise BadRequest(f"{name} is not a valid value for valid_principals")
+    return asked
+
+
+def _is_host_allowed(name: str, domains: frozenset[str], longest: int, role: SigningRole) -> bool:
+    """Return whether the role allows the host. Suffixes longer than `longest`, its longest domain, are skipped."""
+    if role.allow_bare_domains and name in domains:
+        return True
+    dots = _DOT.finditer(name, max(0, len(name) - longest - 1))
+    return role.allow_subdomains and any(name[dot.end() :] in domains for dot in dots)
+
+
+def _expand_template(engine: SSHEngine, request: Request, text: str) -> str:
+    found = engine.fill(request, text)
+    if found is None:
+        raise BadRequest(f"template '{text}' could not be rendered: the caller's identity has no such value")
+    return found
+
+
+def _select_critical_options(request: Request, role: SigningRole) -> Mapping[str, str]:
+    asked: dict[str, str] = request.get("critical_options", {})
+    allowed = words(role.allowed_critical_options)
+    if allowed and (strange := sorted(name for name in asked if name not in allowed)):
+        raise BadRequest(f"critical options not on allowed list: [{' '.join(strange)}]")
+    return asked or role.default_critical_options
+
+
+def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, response: Response) -> Mapping[str, str]:
+    asked: dict[str, str] = request.get("extensions", {})
+    if asked:
+        allowed = words(role.allowed_extensions)
+        strange = sorted(name for name in asked if name not in allowed)
+        if strange and role.allowed_extensions.strip() != "*":
+            raise BadRequest(f"extensions [{' '.join(strange)}] are not on allowed list")
+        return asked
+    if not role.default_extensions_template:
+        return role.default_extensions
+    found = {name: engine.fill(request, text, refused="") for name, text in role.default_extensions.items()}
+    if absent := sorted(name for name, value in found.items() if value is None):
+        response.warn(f"extensions [{' '.join(absent)}] are left out: the caller's identity has no value for them")
+    return {name: value for name, value in found.items() if value is not None}
+
+
+_FIELDS: Final[dict[str, Field]] = {
+    "role": Text("Name of the role."),
+    "cert_type": Text("Whose key it is: `user` or `host`.", default="user", choices=tuple(TYPES)),
+    "valid_principals": Text("Users or host names that the certificate is good for, with commas."),
+    "ttl": Duration("How long it lasts; the role's if not given."),
+    "key_id": Text("Id of the key, if the role allows to choose it."),
+    "critical_options": KeyValue("Critical options; the role's if not given."),
+    "extensions": KeyValue("Extensions; the role's if not given."),
+}
+
+PATHS = (
+    Path(
+        "sign/{role}",
+        fields={**_FIELDS, "public_key": Text("The public key as OpenSSH writes it.", required=True)},
+        update=sign_key,
+        where=Where.ANY,
+        help="Sign an SSH key.",
+    ),
+    Path(
+        "issue/{role}",
+        fields={
+            **_FIELDS,
+            "key_type": Text("Type of the new key: rsa, ec or ed25519.", default="rsa"),
+            "key_bits": Int("Its bits; 0 for the type's default.", default=0),
+        },
+        update=issue,
+        where=Where.ANY,
+        help="Make a key pair and sign it.",
+    ),
+)

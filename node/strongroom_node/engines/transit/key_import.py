@@ -1,0 +1,242 @@
+"""Import of external keys or public keys, and key derivation by ECDH key agreement."""
+
+from functools import partial
+from typing import Any, Final, cast
+
+import msgspec
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from strongroom_node.engines.transit import record, versions
+from strongroom_node.engines.transit.asymmetric import ECDSAVersion
+from strongroom_node.engines.transit.derivation import derive
+from strongroom_node.engines.transit.engine import KEYS, TransitEngine, new_id, put_new_version, put_version, tx_stored
+from strongroom_node.engines.transit.key_types import KIND_DEFAULT, KINDS, Family, Kind
+from strongroom_node.engines.transit.keys import kind_named
+from strongroom_node.engines.transit.material import Stored
+from strongroom_node.engines.transit.record import COUNTER, HKDF, Key
+from strongroom_node.engines.transit.wire_format import decoded
+from strongroom_node.engines.transit.wrapping import (
+    PUBLIC_TEXT_BYTES_MAX,
+    oaep_hash,
+    read_material,
+    read_public,
+    unwrap,
+    wrapping_version,
+)
+from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
+from strongroom_node.sdk.names import is_name, validate_name
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+_BASE_UNKNOWN: Final = "specified base key not found"
+_NOT_IMPORTED: Final = "the import_version endpoint can only be used with an imported key"
+
+
+async def _read_imported_version(engine: TransitEngine, request: Request, kind: Kind) -> Stored:
+    """Read the key version from a request, given as a wrapped key or a public key. Raises BadRequest."""
+    public = request.get("public_key", "")
+    if not request.has("ciphertext"):
+        return read_public(kind, public)
+    algorithm = oaep_hash(request.get("hash_function"))
+    blob = decoded(request.get("ciphertext"), "could not decode the ciphertext: ")
+    wrapping = wrapping_version(engine)
+    if wrapping is None:
+        raise BadRequest("this mount has no wrapping key yet; read wrapping_key first")
+    stored = await engine.system.run_blocking(lambda: read_material(kind, unwrap(wrapping, blob, algorithm)))
+    if public and read_public(kind, public).public != stored.public:
+        raise BadRequest("public_key is not that of the key in ciphertext")
+    return stored
+
+
+async def import_key(engine: TransitEngine, request: Request) -> Response | None:
+    """Create a key from imported key material."""
+    name = validate_name(request.fields["name"])
+    kind = kind_named(request.get("type", KIND_DEFAULT))
+    derived = request.get("derived", False)
+    if derived and not kind.derives:
+        raise BadRequest(f"key derivation not supported for keys of type {kind.name}")
+    auto_rotate = record.auto_rotation(request.get("auto_rotate_period", 0.0))
+    allow_rotation = request.get("allow_rotation", False)
+    if auto_rotate and not allow_rotation:
+        raise BadRequest("allow_rotation must be set to true if auto-rotation is enabled")
+    if engine.key(name) is not None:
+        raise BadRequest(
+            "the import path cannot be used with an existing key; use import-version to rotate an existing imported key"
+        )
+    stored = await _read_imported_version(engine, request, kind)
+    if derived and not stored.secret:
+        raise BadRequest("a derived key cannot be imported as its public half")
+    key = Key(
+        id=new_id(),
+        type=kind.name,
+        created=(engine.now(),),
+        derived=derived,
+        # Vault uses its legacy KDF for imported symmetric keys, and its ciphertexts must decrypt here.
+        kdf=COUNTER if derived and kind.family is Family.AEAD else HKDF,
+        exportable=request.get("exportable", False),
+        plaintext_backup=request.get("allow_plaintext_backup", False),
+        imported=True,
+        allow_rotation=allow_rotation,
+        auto_rotate=auto_rotate,
+        key_size=len(stored.secret) if kind.family is Family.HMAC else 0,
+    )
+    await _store_new_key(engine, name, key, stored)
+    return None
+
+
+async def _store_new_key(engine: TransitEngine, name: str, key: Key, stored: Stored) -> None:
+    with engine.view.transaction() as tx:
+        if KEYS.get(tx, name) is not None:
+            raise BadRequest(f"a key named {name} was made meanwhile")
+        put_new_version(tx, name, None, key, stored)
+    await tx.commit()
+
+
+async def import_version(engine: TransitEngine, request: Request) -> Response | None:
+    """Import a new key version, or the private key of a version that has only a public key."""
+    name = validate_name(request.fields["name"])
+    key = engine.key(name)
+    if key is None:
+        raise BadRequest(f"no key found with name {name}; to import a new key, use the import/ endpoint")
+    if not key.imported:
+        raise BadRequest(_NOT_IMPORTED)
+    stored = await _read_imported_version(engine, request, key.kind)
+    if key.derived and not stored.secret:
+        raise BadRequest("a derived key cannot be imported as its public half")
+    if "version" in request.fields:
+        await _add_private_key(engine, name, key, int(request.fields["version"]), stored)
+    else:
+        await _add_version(engine, name, key, stored)
+    return None
+
+
+async def _add_version(engine: TransitEngine, name: str, key: Key, stored: Stored) -> None:
+    """Add a version to an imported key, unless the key has been replaced since it was read.
+
+    A private key that matches a public-only latest version completes that version instead of adding one.
+    """
+    with engine.view.transaction() as tx:
+        before = KEYS.get(tx, name)
+        if before is None or before.id != key.id or not before.imported:
+            raise BadRequest(_NOT_IMPORTED)
+        newest = tx_stored(tx, before, before.latest)
+        if stored.secret and not newest.secret and stored.public == newest.public:
+            put_version(tx, before, before.latest, msgspec.structs.replace(newest, secret=stored.secret))
+        else:
+            changes: dict[str, Any] = {"key_size": len(stored.secret)} if before.key_size else {}
+            after = msgspec.structs.replace(record.extended(before, engine.now()), **changes)
+            put_new_version(tx, name, before, after, stored)
+    await tx.commit()
+
+
+async def _add_private_key(engine: TransitEngine, name: str, key: Key, number: int, brought: Stored) -> None:
+    """Add the private key to a public-only version, keeping its HMAC key and certificates."""
+    with engine.view.transaction() as tx:
+        before = KEYS.get(tx, name)
+        if before is None or before.id != key.id or not before.first <= number <= before.latest:
+            raise BadRequest("no such key version")
+        stored = tx_stored(tx, before, number)
+        if stored.secret:
+            raise BadRequest("private key imported, key version cannot be updated")
+        if not brought.secret or brought.public != stored.public:
+            raise BadRequest("the private key does not belong to the public key of this version")
+        put_version(tx, before, number, msgspec.structs.replace(stored, secret=brought.secret))
+    await tx.commit()
+
+
+async def derive_key(engine: TransitEngine, request: Request) -> Response | None:
+    """Derive a symmetric key by ECDH between a key of this mount and a peer's public key.
+
+    The peer can derive the same key.
+    """
+    name, fields = validate_name(request.fields["name"]), request.fields
+    if not (peer_text := fields.get("peer_public_key", "")):
+        raise BadRequest("peer public key not provided")
+    if (algorithm := request.get("key_derivation_algorithm", "ecdh")) != "ecdh":
+        raise BadRequest(f"key derivation algorithm {algorithm[:32]} not supported")
+    kind = kind_named(request.get("derived_key_type", KIND_DEFAULT))
+    if kind.family is not Family.AEAD:
+        raise BadRequest(f"unknown key type {kind.name}")
+    base_name = fields.get("base_key_name", "")
+    if not is_name(base_name):
+        raise BadRequest(_BASE_UNKNOWN)
+    base = engine.usable(base_name, _BASE_UNKNOWN)
+    if base.kind.family is not Family.ECDSA:
+        raise BadRequest(f"base key type {base.type} does not support key agreement")
+    number = record.version_to_sign(base, int(fields.get("base_key_version", 0)))
+    version = cast("ECDSAVersion", engine.version(base, number))
+    peer = _read_peer_key(peer_text, base.kind)
+    agreed = await engine.system.run_blocking(partial(version.agree, peer))
+    stored = versions.of_raw(kind, derive(HKDF, agreed, b"", kind.key_bytes))
+    key = engine.key(name)
+    if key is None:
+        made = Key(id=new_id(), type=kind.name, created=(engine.now(),), imported=True)
+        await _store_new_key(engine, name, made, stored)
+    elif key.type != kind.name:
+        raise BadRequest(f"key {name} is of type {key.type}, not {kind.name}")
+    else:
+        await _add_version(engine, name, key, stored)
+    return None
+
+
+def _read_peer_key(text: str, kind: Kind) -> ec.EllipticCurvePublicKey:
+    if len(text) > PUBLIC_TEXT_BYTES_MAX:
+        raise BadRequest(f"the peer public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
+    try:
+        peer = load_public_key(text)
+    except UNREADABLE:
+        raise BadRequest("failed to parse supplied peer public key PEM") from None
+    if not isinstance(peer, ec.EllipticCurvePublicKey) or kind.curve is None or peer.curve.name != kind.curve.name:
+        raise BadRequest(f"base private key type {kind.name} does not match peer public key curve")
+    return peer
+
+
+_SOURCE_FIELDS: Final[dict[str, Field]] = {
+    "name": Text("Name of the key."),
+    "ciphertext": Text("The key, wrapped for the mount's wrapping key, in base64.", secret=True),
+    "public_key": Text("The public half in PEM, in place of the whole key."),
+    "hash_function": Text("Hash of the wrapping's OAEP: SHA1, SHA224, SHA256, SHA384 or SHA512.", default="SHA256"),
+}
+
+PATHS = (
+    Path(
+        "keys/{name}/import",
+        fields={
+            **_SOURCE_FIELDS,
+            "type": Text("Type of the key.", default=KIND_DEFAULT, choices=tuple(KINDS)),
+            "derived": Bool("Whether every use of the key needs a context."),
+            "exportable": Bool("Whether the key may be exported; cannot be taken back."),
+            "allow_plaintext_backup": Bool("Whether the key may be backed up; cannot be taken back."),
+            "allow_rotation": Bool("Whether versions may be added that were not imported."),
+            "auto_rotate_period": Duration("How often the key rotates by itself; needs `allow_rotation`."),
+            "context": Text("Not used.", deprecated=True),
+        },
+        update=import_key,
+        help="Make a key of one that was made elsewhere.",
+    ),
+    Path(
+        "keys/{name}/import_version",
+        fields={
+            **_SOURCE_FIELDS,
+            "version": Int("Version to complete; if not given the newest that lacks it, or a new one."),
+        },
+        update=import_version,
+        help="Add a version that was made elsewhere.",
+    ),
+    Path(
+        "derive-key/{name}",
+        fields={
+            "name": Text("Name of the key to make, or to add a version to."),
+            "base_key_name": Text("Name of our key that takes part, of type ECDSA."),
+            "base_key_version": Int("Its version; the newest if 0."),
+            "peer_public_key": Text("The other's public key in PEM."),
+            "derived_key_type": Text("Type of the key to make.", default=KIND_DEFAULT),
+            "key_derivation_algorithm": Text("ecdh.", default="ecdh"),
+        },
+        update=derive_key,
+        help="Make a key of what two others agree on.",
+    ),
+)

@@ -1,0 +1,173 @@
+"""Connection URLs: whatever is shown of them has no password."""
+
+import pytest
+from support.certificates import Authority
+from support.database_server import ADMIN, ADMIN_PASSWORD
+from support.node import running_node
+
+from strongroom_node.engines.database.plugins.connection_url import read_mysql, read_postgresql
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage import conninfo
+
+SAFE = "postgresql://{{username}}:{{password}}@one/app"
+
+
+@pytest.mark.parametrize(
+    "url", ["postgresql://me:secret@one/app", "postgresql://me:se%63ret@one:5432/app?sslmode=disable"]
+)
+def test_a_password_is_taken_out_of_its_place(url):
+    found = read_postgresql(url)
+    assert found.password == "secret"
+    assert "{{password}}" in found.template
+    assert "ret" not in found.template
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        f"{SAFE}?password=secret",
+        f"{SAFE}?sslmode=disable&password=secret",
+        "host=one password=secret options={{password}}",
+    ],
+)
+def test_a_password_anywhere_else_is_taken_out_too(url):
+    parsed = read_postgresql(url)
+    assert (parsed.password, parsed.template) == ("secret", url.replace("secret", "{{password}}"))
+
+
+@pytest.mark.parametrize(
+    ("url", "hosts", "tls"),
+    [
+        ("me:a:b@c@unix(/run/mysqld/mysqld.sock)/app?tls=0", [("/run/mysqld/mysqld.sock", 3306)], "disable"),
+        ("me:a:b@c@tcp([::1]:1,two)/app?tls=1", [("::1", 1), ("two", 3306)], "verify-full"),
+        ("me:a:b@c@/app?parseTime=true&tls=False", [("localhost", 3306)], "disable"),
+    ],
+)
+def test_mysql_urls_are_parsed_as_the_go_driver_does(url, hosts, tls):
+    parsed = read_mysql(url)
+    assert (list(parsed.address.hosts), parsed.address.tls, parsed.address.database) == (hosts, tls, "app")
+    assert (parsed.username, parsed.password, parsed.template) == ("me", "a:b@c", url.replace("a:b@c", "{{password}}"))
+
+
+@pytest.mark.parametrize("option", ["sslrootcert", "sslkey", "passfile", "servicefile", "sslcrl"])
+def test_no_file_of_the_node_is_read(option):
+    with pytest.raises(BadRequest, match=f"{option} would be a file of the node"):
+        read_postgresql(f"{SAFE}?{option}=/a/file")
+
+
+def test_the_system_cas_may_be_named():
+    assert read_postgresql(f"{SAFE}?sslrootcert=system").address.tls == "verify-full"
+
+
+@pytest.fixture
+async def configure():
+    """Return a function that writes a connection, which logs in, and returns what is read back."""
+    async with running_node() as node:
+        await node.ask("update", "sys/mounts/database", type="database")
+
+        async def write(url, plugin_name="postgresql-database-plugin", **fields):
+            await node.ask("update", "database/config/db", plugin_name=plugin_name, connection_url=url, **fields)
+            return (await node.ask("read", "database/config/db")).data["connection_details"]
+
+        yield write
+
+
+@pytest.mark.parametrize(
+    ("url", "fields"),
+    [
+        ("host=127.0.0.1 port=PORT dbname=app user=odd@srv password='p@ %41'", {}),
+        ("postgres://127.0.0.1:PORT/app?user=odd@srv&password=p@%20%2541", {}),
+        ("postgres://{{username}}@srv:{{password}}@127.0.0.1:PORT/app", {"username": "odd", "password": "p@ %41"}),
+        ("postgres://odd@srv:{{password}}@127.0.0.1:PORT/app", {"password": "p%40%20%2541", "disable_escaping": True}),
+        ("host=127.0.0.1 port=PORT dbname=app user=odd@srv password={{password}}", {"password": "p@ %41", "disable_escaping": True}),
+        ("postgres://odd@srv@127.0.0.1:PORT/app?default_query_exec_mode=exec&statement_cache_capacity=0&sslsni=0&channel_binding=prefer", {"password": "p@ %41"}),
+    ],
+)  # fmt: skip
+async def test_every_way_to_give_credentials_logs_in_and_shows_no_password(configure, postgres, ask, url, fields):
+    ask("""DROP ROLE IF EXISTS "odd@srv"; CREATE ROLE "odd@srv" LOGIN PASSWORD 'p@ %41'""")
+    details = await configure(url.replace("PORT", str(postgres.port)), **fields)
+    assert "p@" not in str(details)
+    assert details["username"] == fields.get("username", "odd@srv")
+
+
+async def test_disable_escaping_does_not_decode_a_password_that_works_literally(configure, postgres, ask):
+    ask("DROP ROLE IF EXISTS percent; CREATE ROLE percent LOGIN PASSWORD 'p%41'")
+    url = f"postgres://percent:{{{{password}}}}@127.0.0.1:{postgres.port}/app"
+    await configure(url, password="p%41", disable_escaping=True)
+    await configure(url, password="p%41", disable_escaping=True, verify_connection=False)
+    assert (await configure(url, verify_connection=True))["username"] == "percent"
+
+
+async def test_an_unknown_parameter_is_named(configure, postgres):
+    with pytest.raises(BadRequest, match='unrecognized configuration parameter "ssl_mode"'):
+        await configure(f"{postgres.url}&ssl_mode=require")
+
+
+async def test_a_requirement_that_cannot_be_met_is_rejected_unless_it_is_already_stored(configure, monkeypatch):
+    url = f"{SAFE}?channel_binding=require"
+    with pytest.raises(BadRequest, match="requires channel_binding, which is not supported"):
+        await configure(url, verify_connection=False)
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(conninfo, "_REQUIREMENTS", {})
+        await configure(url, verify_connection=False)
+    assert (await configure(url, username="other", verify_connection=False))["username"] == "other"
+
+
+async def test_mysql_is_reached_through_its_socket(configure, mariadb):
+    url = f"{ADMIN}:{ADMIN_PASSWORD}@unix({mariadb.home}/socket)/app?tls=0"
+    assert (await configure(url, "mysql-database-plugin"))["username"] == ADMIN
+
+
+@pytest.mark.parametrize("host", ["one..example", "a" * 64, "one%0Aexample"])
+def test_a_host_that_cannot_be_looked_up_is_refused(host):
+    with pytest.raises(BadRequest, match="has a host that cannot be read"):
+        read_postgresql(f"postgresql://{{{{username}}}}@{host}/app")
+
+
+@pytest.mark.parametrize("port", ["0", "65536", "00008099999", "0001" + "0" * 4000, "x"])
+def test_a_port_that_is_none_is_refused(port):
+    with pytest.raises(BadRequest, match="port that is no port"):
+        read_postgresql(f"host=one port={port}")
+
+
+@pytest.mark.parametrize("read", [read_mysql, read_postgresql])
+def test_a_url_that_takes_long_to_read_is_refused(read):
+    with pytest.raises(BadRequest, match="more than 4096 characters"):
+        read("@a(" * 100_000)
+
+
+def test_a_template_may_stand_anywhere():
+    assert read_postgresql("host=one user={{username}} password={{password}}").password == "{{password}}"
+    assert read_mysql("{{username}}:{{password}}@tcp(one:3306)/app").password == "{{password}}"
+
+
+async def test_a_key_that_comes_with_its_certificate_is_not_shown():
+    issued = Authority().issue()
+    given = {"plugin_name": "mysql-database-plugin", "connection_url": "root@tcp(one)/", "verify_connection": False}
+    async with running_node() as node:
+        await node.ask("update", "sys/mounts/database", type="database")
+        await node.ask("update", "database/config/my", tls_certificate_key=issued.key_pem + issued.pem, **given)
+        shown = (await node.ask("read", "database/config/my")).data
+        assert shown["connection_details"]["tls_certificate"] == issued.pem.strip()
+        assert "PRIVATE" not in str(shown)
+        refusal = await node.refusal("update", "database/config/my", tls_certificate_key="/a/file.pem", **given)
+        assert "in PEM" in str(refusal)
+
+
+async def test_a_hidden_password_is_sent_to_no_other_host():
+    async with running_node() as node:
+        await node.ask("update", "sys/mounts/database", type="database")
+        kind = {"plugin_name": "postgresql-database-plugin", "verify_connection": False}
+        root = {"username": "root", "password": "secret"}
+        await node.ask("update", "database/config/pg", connection_url=SAFE, hide_root=True, **root, **kind)
+        more = {"connection_url": f"{SAFE}?sslmode=require", "max_connection_lifetime": "90s"}
+        await node.ask("update", "database/config/pg", **more, **kind)
+        details = (await node.ask("read", "database/config/pg")).data["connection_details"]
+        assert details["max_connection_lifetime"] == "1m30s", "Terraform takes a text only"
+        elsewhere = SAFE.replace("@one", "@other")
+        assert "give the password too" in str(
+            await node.refusal("update", "database/config/pg", connection_url=elsewhere, **kind)
+        )
+        await node.ask(
+            "update", "database/config/pg", connection_url=elsewhere, username="root", password="new", **kind
+        )

@@ -1,0 +1,166 @@
+"""Roots, intermediates, issuers and keys."""
+
+import pytest
+from cryptography import x509
+
+from strongroom_node.engines.pki.chains import find_chains
+from strongroom_node.engines.pki.paths import root as generating
+from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
+from strongroom_node.sdk.errors import BadRequest
+
+EC = {"key_type": "ec"}
+
+
+def read(text):
+    return x509.load_pem_x509_certificate(text.encode())
+
+
+def parse(text):
+    return Certificate(parse_pem_blocks(text)[0].der)
+
+
+async def below(pki, name="Below", **fields):
+    """An intermediate of the same mount; the ids of what was imported."""
+    csr = await pki.body("update", "intermediate/generate/internal", {"common_name": name, **EC})
+    signed = await pki.body("update", "root/sign-intermediate", {"csr": csr["csr"], "ttl": "300h", **fields})
+    brought = await pki.body("update", "intermediate/set-signed", {"certificate": signed["certificate"]})
+    return brought["imported_issuers"][0], signed
+
+
+async def test_an_intermediate_has_its_chain(authority):
+    name, signed = await below(authority)
+    issuer = await authority.body("read", f"issuer/{name}")
+    assert [read(text).subject.rfc4514_string() for text in issuer["ca_chain"]] == ["CN=Below", "CN=Test Root"]
+    assert signed["ca_chain"][0] == signed["certificate"]
+    constraints = read(signed["certificate"]).extensions.get_extension_for_class(x509.BasicConstraints)
+    assert (constraints.critical, constraints.value.ca) == (True, True)
+
+
+async def test_the_depth_of_authorities_is_kept(authority):
+    name, signed = await below(authority, max_path_length=0, permitted_dns_domains=["example.com"])
+    extensions = read(signed["certificate"]).extensions
+    assert extensions.get_extension_for_class(x509.BasicConstraints).value.path_length == 0
+    permitted = extensions.get_extension_for_class(x509.NameConstraints)
+    assert (permitted.critical, permitted.value.permitted_subtrees) == (True, [x509.DNSName("example.com")])
+    csr = await authority.body("update", "intermediate/generate/internal", {"common_name": "Third", **EC})
+    with pytest.raises(BadRequest, match="max path length of zero"):
+        await authority.request("update", f"issuer/{name}/sign-intermediate", {"csr": csr["csr"]})
+
+
+async def test_a_domain_that_cannot_be_a_constraint_is_refused(authority):
+    csr = await authority.body("update", "intermediate/generate/internal", {"common_name": "Below", **EC})
+    with pytest.raises(BadRequest, match="permitted_dns_domains"):
+        await authority.request("update", "root/sign-intermediate", {"csr": csr["csr"], "permitted_dns_domains": "*.a"})
+
+
+async def test_a_root_with_a_key_that_cannot_be_read_is_refused(authority):
+    (own,) = parse_pem_blocks((await authority.body("read", "cert/ca"))["certificate"])
+    broken = encode_pem("CERTIFICATE", own.der.replace(b"\x03\x42\x00\x04", b"\x03\x42\x00\x05", 1))
+    with pytest.raises(BadRequest, match="PEM-decoded"):
+        await authority.request("update", "root/sign-self-issued", {"certificate": broken})
+
+
+async def test_a_root_is_rotated(authority):
+    old = (await authority.body("read", "config/issuers"))["default"]
+    made = await authority.body("update", "root/rotate/internal", {"common_name": "Test Root", **EC})
+    assert made["issuer_name"] == "next"
+    assert (await authority.body("read", "config/issuers"))["default"] == old
+    await authority.request("update", "root/replace")
+    assert (await authority.body("read", "config/issuers"))["default"] == made["issuer_id"]
+    crossed = await authority.body("update", f"issuer/{old}/sign-self-issued", {"certificate": made["certificate"]})
+    read(crossed["certificate"]).verify_directly_issued_by(
+        read((await authority.body("read", f"issuer/{old}"))["certificate"])
+    )
+
+
+async def test_chains_end_and_prefer_roots(authority):
+    """Two authorities that signed each other make no circle."""
+    one = parse((await authority.body("read", "cert/ca"))["certificate"])
+    made = await authority.body("update", "root/generate/internal", {"common_name": "Two", **EC})
+    two = parse(made["certificate"])
+    one_by_two = await authority.body(
+        "update",
+        f"issuer/{made['issuer_id']}/sign-self-issued",
+        {"certificate": (await authority.body("read", "cert/ca"))["certificate"]},
+    )
+    two_by_one = await authority.body("update", "root/sign-self-issued", {"certificate": made["certificate"]})
+    crossed = {"1/2": parse(one_by_two["certificate"]), "2/1": parse(two_by_one["certificate"])}
+    assert find_chains(crossed) == {"1/2": ("1/2", "2/1"), "2/1": ("2/1", "1/2")}
+    assert find_chains({**crossed, "1": one, "2": two}) == {
+        "1/2": ("1/2", "2"),
+        "2/1": ("2/1", "1"),
+        "1": ("1",),
+        "2": ("2",),
+    }
+
+
+async def test_a_bundle_is_imported_whole_or_not_at_all(pki, authority):
+    exported = await pki.body(
+        "update", "root/generate/exported", {"common_name": "Exported", "format": "pem_bundle", **EC}
+    )
+    assert [block.label for block in parse_pem_blocks(exported["certificate"])] == ["EC PRIVATE KEY", "CERTIFICATE"]
+    await pki.request("delete", "root")
+    assert await pki.body("list", "issuers") == {}
+    with pytest.raises(BadRequest, match="not allowed by the path"):
+        await pki.request("update", "issuers/import/cert", {"pem_bundle": exported["certificate"]})
+    broken = exported["certificate"] + "\n-----BEGIN CERTIFICATE-----\nAAAA"
+    with pytest.raises(BadRequest, match="invalid PEM"):
+        await pki.request("update", "issuers/import/bundle", {"pem_bundle": broken})
+    assert await pki.body("list", "keys") == {}
+    brought = await pki.body("update", "config/ca", {"pem_bundle": exported["certificate"]})
+    assert list(brought["mapping"].values()) == brought["imported_keys"]
+    again = await pki.body("update", "config/ca", {"pem_bundle": exported["certificate"]})
+    assert again["existing_issuers"] == brought["imported_issuers"]
+    assert (await pki.request("read", "crl")).raw.status == 200, "its first revocation list is there"
+
+
+@pytest.mark.filterwarnings("ignore:Parsed a serial number")
+async def test_an_old_authority_may_have_a_negative_serial_number(pki, monkeypatch):
+    monkeypatch.setattr(generating, "new_serial", lambda _now: -0x0A0B)
+    made = await pki.body("update", "root/generate/internal", {"common_name": "Old", **EC})
+    assert (await pki.body("list", "issuers"))["key_info"][made["issuer_id"]]["serial_number"] == "0a:0b"
+    assert (await pki.body("list", "certs"))["keys"] == ["0a:0b"]
+
+
+async def test_what_is_removed_leaves_nothing_that_points_to_it(authority):
+    name, _ = await below(authority)
+    root = (await authority.body("read", "config/issuers"))["default"]
+    await authority.request("patch", f"issuer/{name}", {"manual_chain": [name, root]})
+    await authority.request("delete", f"issuer/{root}")
+    issuer = await authority.body("read", f"issuer/{name}")
+    assert (issuer["manual_chain"], len(issuer["ca_chain"])) == ([name], 1)
+    with pytest.raises(BadRequest, match="no default issuer"):
+        await authority.request("read", "cert/ca")
+    await authority.request("delete", f"key/{issuer['key_id']}")
+    assert (await authority.body("read", f"issuer/{name}"))["key_id"] == ""
+
+
+async def test_wrong_settings_are_refused(authority):
+    for path, fields, told in (
+        ("issuer/default", {"issuer_name": "default"}, "reserved"),
+        ("issuer/default", {"issuer_name": "a b"}, "invalid characters"),
+        ("issuer/default", {"usage": "all"}, "unknown name for usage"),
+        ("issuer/default", {"revocation_signature_algorithm": "MD5"}, "Unknown signature algorithm"),
+        ("issuer/default", {"manual_chain": ["default", "default"]}, "each once"),
+        ("issuer/default", {"manual_chain": ["none"]}, "unable to find"),
+        ("root/generate/internal", {"common_name": "R", "key_type": "any"}, "unknown key type any"),
+        ("root/generate/kms", {"common_name": "R"}, "KMS"),
+        ("root/generate/internal", {"common_name": "R", "country": "Germany", **EC}, "cannot be written"),
+        ("intermediate/generate/internal", {"serial_number": "\x86", **EC}, "cannot be written"),
+        ("roles/r", {"country": "Germany"}, "two letters"),
+        ("roles/r", {"ttl": 9, "max_ttl": 8}, "must be less"),
+        ("roles/r", {"not_after_bound": "sometimes"}, "cannot parse"),
+        ("roles/r", {"allowed_domains": ["x"] * 1001}, "more than 1000"),
+        ("roles/r", {"ext_key_usage_oids": "x"}, "valid oid"),
+    ):
+        with pytest.raises(BadRequest, match=told):
+            await authority.request("update", path, fields)
+
+
+async def test_a_patch_keeps_the_rest(authority):
+    await authority.request("update", "roles/r", {"allowed_domains": "a.org", "max_ttl": "1h", **EC})
+    shown = await authority.body("patch", "roles/r", {"max_ttl": "2h"})
+    assert (shown["allowed_domains"], shown["max_ttl"], shown["key_type"]) == (["a.org"], 7200, "ec")
+    with pytest.raises(BadRequest, match="to patch"):
+        await authority.request("patch", "roles/none", {"max_ttl": "2h"})

@@ -1,0 +1,158 @@
+"""What was issued, and what ends soon without a successor."""
+
+import pytest
+from support.pki import HIERARCHIES
+
+from strongroom_node.engines.pki.paths import search, tidy
+from strongroom_node.engines.pki.x509.validity import shown_moment
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.view import StorageView
+
+DAY = 86400
+
+
+@pytest.fixture
+async def issue(authority):
+    await authority.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec"})
+    await authority.request("update", "roles/s", {"allow_any_name": True, "key_type": "ec"})
+
+    async def issued(names, days, role="r"):
+        first, _, rest = names.partition(",")
+        fields = {"common_name": first, "alt_names": rest, "ttl": f"{days * 24}h"}
+        return (await authority.body("update", f"issue/{role}", fields))["serial_number"]
+
+    return issued
+
+
+async def found(pki, **query):
+    return (await pki.body("read", "inventory", query))["keys"]
+
+
+async def test_by_name_role_issuer_and_end(authority, issue):
+    one, two, three = (
+        await issue("a.example.com", 3),
+        await issue("b.example.com,x.org", 2, "s"),
+        await issue("c.org", 1),
+    )
+    assert set(await found(authority, name="example.com")) == {one, two}
+    assert await found(authority, name="X.org") == [two]
+    assert await found(authority, role="s") == [two]
+    assert await found(authority, name="le.com") == []
+    assert (await found(authority))[:3] == [three, two, one], "in the order in which they end"
+    soon = shown_moment(int(authority.clock()) + int(2.5 * DAY))
+    assert await found(authority, ends_before=soon) == [three, two]
+    issuer = (await authority.body("read", "config/issuers"))["default"]
+    assert set(await found(authority, issuer=issuer, name="org")) == {two, three}
+    for query in ({"ends_before": "soon"}, {"issuer": "none"}, {"name": "no name"}):
+        with pytest.raises(BadRequest):
+            await found(authority, **query)
+
+
+async def test_pages(authority, issue):
+    serials = {await issue("a.example.com", 2) for _ in range(5)}
+    seen, after = [], ""
+    while True:
+        page = await authority.body("read", "inventory", {"name": "example.com", "limit": 2, "after": after})
+        seen += page["keys"]
+        if not (after := page["after"]):
+            break
+    assert (len(seen), set(seen)) == (5, serials)
+    listed = await authority.body("list", "certs", {"limit": 2})
+    rest = await authority.body("list", "certs", {"after": listed["keys"][-1]})
+    assert serials < {*listed["keys"], *rest["keys"]}
+    details = await authority.body("list", "certs/detailed")
+    assert details["key_info"][seen[0]]["names"] == ["a.example.com"]
+
+
+async def test_a_search_looks_at_all_however_many_names_certificates_have(authority, issue, monkeypatch):
+    monkeypatch.setattr(search, "DETAILS_MAX", 4)
+    monkeypatch.setattr(search, "WALK_MAX", 3)
+    for _ in range(3):
+        await issue("a.example.com,b.example.com,c.example.com", 2)
+    wanted, seen, after = {await issue("z.example.com", 2, "s")}, [], ""
+    while True:
+        page = await authority.body("read", "inventory", {"name": "example.com", "role": "s", "after": after})
+        seen += page["keys"]
+        if not (after := page["after"]):
+            break
+    assert set(seen) == wanted
+
+
+async def test_what_was_not_replaced(authority, issue):
+    old, other = await issue("a.example.com,b.example.com", 2), await issue("c.example.com", 2)
+    assert set(await found(authority, unreplaced=True, name="example.com")) == {old, other}
+    half = await issue("a.example.com", 9)
+    assert set(await found(authority, unreplaced=True, name="example.com")) == {old, other, half}
+    whole = await issue("b.example.com,a.example.com,d.example.com", 10)
+    assert set(await found(authority, unreplaced=True, name="example.com")) == {other, whole}
+    await authority.request("update", "revoke", {"serial_number": whole})
+    assert old in await found(authority, unreplaced=True, name="example.com")
+
+
+async def test_a_domain_with_many_names_below_is_replaced_too(authority, issue, monkeypatch):
+    """And a search looks once for the successors of a name, however many certificates that has."""
+    monkeypatch.setattr(search, "SUCCESSORS_MAX", 2)
+    for name in ("x", "y", "z"):
+        await issue(f"{name}.example.com", 1)
+    for _ in range(5):
+        await issue("example.com", 2)
+    authority.clock.advance(60)
+    last, listed, list_page = await issue("example.com", 3), [], StorageView.list_page
+
+    def count(view, path, *page):
+        listed.append(path)
+        return list_page(view, path, *page)
+
+    monkeypatch.setattr(StorageView, "list_page", count)
+    shown = await found(authority, unreplaced=True, name="example.com")
+    assert (len(shown), last in shown) == (4, True)
+    assert listed.count("name/com/example/") == 1
+
+
+@pytest.mark.parametrize("hierarchy", HIERARCHIES)
+async def test_tidy_removes_what_has_ended_and_nothing_else(authority, issue, monkeypatch):
+    monkeypatch.setattr(tidy, "PAGE_MAX", 2)
+    ended = [await issue(f"{number}.example.com", 1) for number in range(5)]
+    kept, back = await issue("x.example.com", 9), await issue("y.example.com", 1)
+    await authority.request("update", "revoke", {"serial_number": back})
+    authority.clock.advance(2 * DAY)
+    options = {"tidy_cert_store": True, "safety_buffer": "3d"}
+    assert (await authority.request("update", "tidy", options)).status == 202
+    assert (await authority.body("read", "tidy-status"))["cert_store_deleted_count"] == 0
+    await authority.request("update", "tidy", {**options, "safety_buffer": "1h"})
+    status = await authority.body("read", "tidy-status")
+    assert (status["state"], status["cert_store_deleted_count"], status["revoked_cert_deleted_count"]) == (
+        "Finished",
+        5,
+        0,
+    )
+    listed = (await authority.body("list", "certs"))["keys"]
+    assert {kept, back} < set(listed)
+    assert not set(ended) & set(listed)
+    await authority.request("update", "tidy", {"tidy_revoked_certs": True, "safety_buffer": "1h"})
+    assert await authority.body("list", "certs/revoked") == {}
+    assert authority.view.walk("name") == [f"com/example/x/{kept.replace(':', '')}"]
+
+
+async def test_tidy_goes_on_later_and_can_be_ended(authority, issue, monkeypatch):
+    monkeypatch.setattr(tidy, "REQUEST_SECONDS", 0)
+    await issue("a.example.com", 1)
+    authority.clock.advance(9 * DAY)
+    await authority.request("update", "tidy", {"tidy_cert_store": True})
+    assert (await authority.body("read", "tidy-status"))["state"] == "Running"
+    assert (await authority.body("update", "tidy-cancel"))["state"] == "Cancelled"
+    await authority.request("update", "tidy", {"tidy_cert_store": True})
+    await tidy.tend(authority.engine)
+    assert (await authority.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
+
+
+@pytest.mark.parametrize("hierarchy", HIERARCHIES)
+async def test_tidy_by_itself(authority, issue):
+    await issue("a.example.com", 1)
+    await authority.request("update", "config/auto-tidy", {"enabled": True, "tidy_cert_store": True})
+    await tidy.tend(authority.engine)
+    authority.clock.advance(9 * DAY)
+    await tidy.tend(authority.engine)
+    assert (await authority.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
+    with pytest.raises(BadRequest, match="no tidy operations"):
+        await authority.request("update", "config/auto-tidy", {"tidy_cert_store": False})

@@ -1,0 +1,87 @@
+"""Lists from encoded entries: what others read in them."""
+
+import shutil
+import subprocess
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from strongroom_node.engines.pki.batch import alone
+from strongroom_node.engines.pki.x509.crl_builder import entry, make_frame, whole_list
+from strongroom_node.engines.pki.x509.der import extension
+from strongroom_node.engines.pki.x509.keypair import public_der
+from strongroom_node.engines.pki.x509.signer import Signer, SigningWay
+from strongroom_node.engines.pki.x509.template import Contents
+from strongroom_node.sdk.certificates import encode_pem
+
+NOW = 1_700_000_000
+RSA = rsa.generate_private_key(65537, 2048)
+KEYS = {
+    "p256": (ec.generate_private_key(ec.SECP256R1()), SigningWay()),
+    "p521": (ec.generate_private_key(ec.SECP521R1()), SigningWay()),
+    "ed25519": (ed25519.Ed25519PrivateKey.generate(), SigningWay()),
+    "rsa": (RSA, SigningWay(384)),
+    "pss": (RSA, SigningWay(256, use_pss=True)),
+}
+NAME = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Lists")])
+
+
+def made(kind, entries, base=None):
+    private, way = KEYS[kind]
+    signer = Signer(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
+    frame = make_frame(signer, way, 7, (NOW, NOW + 3600), base)
+    return whole_list(signer, way, frame, [entry(*each) for each in entries])
+
+
+REVOKED = st.tuples(st.integers(1, 2**159 - 1), st.integers(0, 2**32), st.sampled_from([0, 1, 3, 4, 5]))
+
+
+@settings(max_examples=60, deadline=None)
+@given(st.sampled_from(sorted(KEYS)), st.lists(REVOKED, max_size=5, unique_by=lambda each: each[0]))
+def test_what_was_written_is_read(kind, entries):
+    found = x509.load_der_x509_crl(made(kind, entries))
+    assert found.is_signature_valid(KEYS[kind][0].public_key())
+    assert {each.serial_number: int(each.revocation_date_utc.timestamp()) for each in found} == {
+        serial: time for serial, time, _ in entries
+    }
+    for each in found:
+        reasons = [extension.value.reason for extension in each.extensions]
+        assert len(reasons) == (1 if {serial: reason for serial, _, reason in entries}[each.serial_number] else 0)
+    assert found.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 7
+
+
+def test_a_delta_names_its_base():
+    found = x509.load_der_x509_crl(made("p256", [(1, NOW, 0)], base=6))
+    indicator = found.extensions.get_extension_for_class(x509.DeltaCRLIndicator)
+    assert (indicator.critical, indicator.value.crl_number) == (True, 6)
+
+
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="NO OPENSSL: lists were read by one program only")
+@pytest.mark.parametrize("kind", ["p256", "pss"])
+def test_openssl_reads_it(tmp_path, kind):
+    private, way = KEYS[kind]
+    signer = Signer(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
+    authority = x509.BasicConstraints(True, None)
+    contents = Contents(
+        subject=NAME.public_bytes(),
+        begins=NOW,
+        ends=NOW + 10**9,
+        extensions={authority.oid: extension(authority, critical=True)},
+    )
+    root = tmp_path / "root.pem"
+    root.write_text(
+        encode_pem("CERTIFICATE", alone(signer.certificate(contents, 1, public_der(private.public_key()), way)).der)
+    )
+    (tmp_path / "list").write_bytes(made(kind, [(2**150 + number, NOW, number % 2) for number in range(300)]))
+    shown = subprocess.run(
+        ["openssl", "crl", "-inform", "DER", "-in", tmp_path / "list", "-noout", "-text", "-CAfile", root],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert "verify OK" in shown.stderr
+    assert shown.stdout.count("Serial Number:") == 300
+    assert shown.stdout.count("Key Compromise") == 150

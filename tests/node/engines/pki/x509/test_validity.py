@@ -1,0 +1,68 @@
+"""When certificates begin and end."""
+
+import pytest
+from msgspec.structs import replace
+
+from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.x509.validity import Limits, Refused, Wish, lifetime, shown_moment
+
+NOW = 1_700_000_000
+LIMITS = Limits(ttl_default=3600, ttl_max=7200)
+
+
+def at(seconds):
+    return shown_moment(NOW + seconds)
+
+
+@pytest.mark.parametrize(
+    ("role", "wish", "limits", "begins", "ends"),
+    [
+        ({}, {}, {}, -30, 3600),
+        ({"not_before_duration": 300, "ttl": 60}, {}, {}, -300, 60),
+        ({"not_before_duration": 10**10}, {}, {}, -631_152_000 - NOW, 3600),  # 1950: earlier times cannot be written
+        ({"ttl": 60}, {"ttl": 90}, {}, -30, 90),
+        ({"max_ttl": 100}, {"ttl": 5000}, {}, -30, 100),
+        ({}, {"ttl": 5000_000}, {}, -30, 7200),
+        ({}, {"not_after": at(10**6)}, {}, -30, 10**6),
+        ({"not_after": at(50)}, {}, {}, -30, 50),
+        ({}, {"not_before": at(-500)}, {}, -30, 3600),
+        ({}, {"not_before": at(-10)}, {}, -10, 3600),
+        ({"not_before_duration": 300}, {"not_before": at(-500)}, {}, -300, 3600),
+        ({"allow_backdating": True}, {"not_before": at(-500)}, {}, -500, 3600),
+        ({"not_before": at(-5)}, {"not_before": at(-500)}, {}, -5, 3600),
+        ({}, {}, {"issuer_ends": NOW + 60, "behavior": "truncate"}, -30, 60),
+        ({}, {}, {"issuer_ends": NOW + 60, "behavior": "permit"}, -30, 3600),
+    ],
+)
+def test_what_decides(role, wish, limits, begins, ends):
+    found = lifetime(Role(**role), Wish(**wish), replace(LIMITS, **limits), NOW)
+    assert (found.begins - NOW, found.ends - NOW) == (begins, ends)
+
+
+@pytest.mark.parametrize(
+    ("role", "wish", "limits", "rule"),
+    [
+        ({}, {"ttl": 1, "not_after": at(1)}, {}, "ttl"),
+        ({"not_after": at(9)}, {"ttl": 1}, {}, "ttl"),
+        ({}, {"not_after": "soon"}, {}, "not_after"),
+        ({}, {"not_after": "2030-01-01T00:00:00"}, {}, "not_after"),
+        ({}, {"not_after": "0001-01-01T00:00:00Z"}, {}, "not_after"),
+        ({}, {"not_after": "9999-12-31T23:59:59-14:00"}, {}, "not_after"),
+        ({"not_after_bound": "forbid"}, {"not_after": at(1)}, {}, "not_after_bound"),
+        ({"not_after_bound": "ttl-limited"}, {"not_after": at(3601)}, {}, "not_after_bound"),
+        ({"not_after_bound": at(100)}, {}, {}, "not_after_bound"),
+        ({"not_before_bound": "forbid"}, {"not_before": at(1)}, {}, "not_before_bound"),
+        ({"not_before_bound": "duration"}, {"not_before": at(-31)}, {}, "not_before_bound"),
+        ({}, {}, {"issuer_ends": NOW + 60}, "leaf_not_after_behavior"),
+        ({}, {}, {"issuer_ends": NOW, "behavior": "permit"}, "leaf_not_after_behavior"),
+    ],
+)
+def test_what_is_refused(role, wish, limits, rule):
+    with pytest.raises(Refused) as refused:
+        lifetime(Role(**role), Wish(**wish), replace(LIMITS, **limits), NOW)
+    assert refused.value.refusal.rule.partition(":")[0] == rule
+
+
+def test_a_capped_time_is_said():
+    found = lifetime(Role(max_ttl=86400), Wish(ttl=172800), LIMITS, NOW)
+    assert found.warnings == ('TTL "48h0m0s" is longer than permitted maxTTL "24h0m0s", so maxTTL is being used',)

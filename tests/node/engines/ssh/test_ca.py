@@ -1,0 +1,92 @@
+"""The keys that sign."""
+
+import time
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
+
+from strongroom_node.engines.ssh import ca, keypair
+from strongroom_node.sdk.errors import BadRequest
+
+
+def pair(private):
+    return {"private_key": keypair.private_text(private), "public_key": keypair.public_text(private.public_key())}
+
+
+async def test_keys_are_made_once(ssh):
+    made = await ssh.body("update", "config/ca", {"key_type": "ecdsa-sha2-nistp521"})
+    assert made["public_key"].startswith("ecdsa-sha2-nistp521 ")
+    assert made["public_key"].endswith("\n")
+    assert await ssh.body("read", "config/ca") == made
+    assert (await ssh.request("read", "public_key")).raw.body.decode() == made["public_key"]
+    with pytest.raises(BadRequest, match="already configured"):
+        await ssh.request("update", "config/ca")
+    await ssh.request("delete", "config/ca")
+    with pytest.raises(BadRequest, match="haven't been configured"):
+        await ssh.request("read", "config/ca")
+
+
+async def test_both_halves_belong_together(ssh):
+    one, other = (pair(ed25519.Ed25519PrivateKey.generate()) for _ in range(2))
+    with pytest.raises(BadRequest, match="do not belong together"):
+        await ssh.request("update", "config/ca", {**one, "public_key": other["public_key"]})
+    assert await ssh.request("update", "config/ca", {**one, "public_key": one["public_key"] + " me@home"}) is None
+    assert await ssh.body("read", "config/ca") == {"public_key": one["public_key"]}
+
+
+async def test_what_is_no_key_is_refused(ssh):
+    good = pair(ec.generate_private_key(ec.SECP256R1()))
+    odd = pair(ec.generate_private_key(ec.SECP256R1()))["private_key"].replace("EC PRIVATE KEY", "RSA PRIVATE KEY")
+    for text in ("x", "x" * 20_000, odd, good["public_key"]):
+        with pytest.raises(BadRequest, match="could not parse private_key"):
+            await ssh.request("update", "config/ca", {**good, "private_key": text})
+    form = (Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    strange = ec.generate_private_key(ec.SECP256K1()).private_bytes(*form).decode()
+    with pytest.raises(BadRequest, match="not a type of key that signs"):
+        await ssh.request("update", "config/ca", {**good, "private_key": strange})
+    for wanted in ({"key_type": "dsa"}, {"key_bits": 1024}, {"key_bits": 1 << 20}, {"key_type": "ec", "key_bits": 255}):
+        with pytest.raises(BadRequest):
+            await ssh.request("update", "config/ca", wanted)
+
+
+async def test_the_private_key_is_not_printed():
+    assert "secret" not in repr(ca.Stored(private=b"secret", public="ssh-ed25519 A"))
+
+
+def broken(key):
+    """Another private exponent, in both forms that a signature may be made with."""
+    numbers = key.private_numbers()
+    fields = (
+        numbers.p,
+        numbers.q,
+        numbers.d + 2,
+        numbers.dmp1 + 2,
+        numbers.dmq1 + 2,
+        numbers.iqmp,
+        numbers.public_numbers,
+    )
+    return rsa.RSAPrivateNumbers(*fields).private_key(unsafe_skip_rsa_key_validation=True)
+
+
+async def test_an_rsa_key_is_tried_without_holding_up_everybody(ssh):
+    key = rsa.generate_private_key(65537, 2048)
+    good = pair(key)
+    with pytest.raises(BadRequest, match="could not parse private_key"):
+        await ssh.request("update", "config/ca", {**good, "private_key": keypair.private_text(broken(key))})
+    assert await ssh.request("update", "config/ca", good) is None
+    costs = []
+    for read in (lambda text: load_pem_private_key(text.encode(), None), keypair.read_private):
+        began = time.thread_time()
+        for _ in range(3):
+            read(good["private_key"])
+        costs.append(time.thread_time() - began)
+    assert costs[1] < costs[0] / 4
+
+
+async def test_features_that_are_not_supported_are_rejected_by_name(ssh):
+    for name in ("managed_key_name", "managed_key_id", "recover_snapshot_id"):
+        with pytest.raises(BadRequest, match=name):
+            await ssh.request("update", "config/ca", {name: "x"})
+    with pytest.raises(BadRequest, match="dynamic SSH keys"):
+        await ssh.request("delete", "tidy/dynamic-keys")

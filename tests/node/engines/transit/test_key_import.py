@@ -1,0 +1,401 @@
+"""Keys that were made elsewhere."""
+
+import base64
+import os
+from functools import cache
+
+import pytest
+from cryptography.hazmat.primitives import hashes, keywrap, serialization
+from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, padding, rsa
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from support.transit import b64
+
+from strongroom_node.engines.transit import versions, wrapping
+from strongroom_node.engines.transit.key_types import KINDS
+from strongroom_storage.crypto.entropy import random_bytes
+
+RSA = rsa.generate_private_key(65537, 2048)
+
+
+def der(key):
+    return key.private_bytes(
+        serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+
+
+def pem(key):
+    return (
+        key.public_key()
+        .public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
+        .decode()
+    )
+
+
+class Wrapper:
+    """Wraps keys for a mount as a caller does."""
+
+    def __init__(self, text):
+        self.public = serialization.load_pem_public_key(text.encode())
+
+    def __call__(self, secret, algorithm=None, ephemeral_bytes=32, mask=None):
+        algorithm = algorithm or hashes.SHA256()
+        ephemeral = random_bytes(ephemeral_bytes)
+        pad = padding.OAEP(padding.MGF1(mask or algorithm), algorithm, None)
+        return b64(self.public.encrypt(ephemeral, pad) + keywrap.aes_key_wrap_with_padding(ephemeral, secret))
+
+
+@cache
+def wrapping_key():
+    """RSA-4096 takes seconds to make; every mount of this file has this one."""
+    return versions.encode(versions.generate(KINDS["rsa-4096"], 0))
+
+
+@pytest.fixture
+async def wrap(transit):
+    with transit.view.transaction() as tx:
+        tx.put(wrapping.WRAPPING_KEY, wrapping_key())
+    await tx.commit()
+    return Wrapper((await transit.get("wrapping_key"))["public_key"])
+
+
+async def test_the_wrapping_key_is_made_once(transit, monkeypatch):
+    monkeypatch.setattr(wrapping, "WRAPPING_KIND", KINDS["rsa-2048"])
+    first = await transit.get("wrapping_key")
+    assert first == await transit.get("wrapping_key")
+    assert transit.system.blocking_calls == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "algorithm"),
+    [
+        ("SHA1", hashes.SHA1()),
+        ("SHA224", hashes.SHA224()),
+        ("SHA256", hashes.SHA256()),
+        ("sha384", hashes.SHA384()),
+        ("SHA512", hashes.SHA512()),
+    ],
+)
+async def test_a_wrapped_key_is_the_key(transit, wrap, name, algorithm):
+    secret = os.urandom(32)
+    await transit.request("update", "keys/k/import", {"ciphertext": wrap(secret, algorithm), "hash_function": name})
+    blob = base64.b64decode((await transit.encrypt(b"hi")).split(":")[2])
+    assert AESGCM(secret).decrypt(blob[:12], blob[12:], None) == b"hi"
+    made = await transit.get("keys/k")
+    assert made["imported_key"]
+    assert not made["imported_key_allow_rotation"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "secret"),
+    [
+        ("aes128-gcm96", os.urandom(16)),
+        ("xchacha20-poly1305", os.urandom(32)),
+        ("hmac", os.urandom(100)),
+        ("ed25519", der(ed25519.Ed25519PrivateKey.generate())),
+        ("ecdsa-p256", der(ec.generate_private_key(ec.SECP256R1()))),
+        ("ecdsa-p521", der(ec.generate_private_key(ec.SECP521R1()))),
+        ("rsa-2048", der(RSA)),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "key",
+)
+async def test_every_family(transit, wrap, kind, secret):
+    await transit.request("update", "keys/k/import", {"ciphertext": wrap(secret), "type": kind, "exportable": True})
+    assert (await transit.get("keys/k"))["type"] == kind
+    if kind == "hmac":
+        assert (await transit.get("keys/k"))["key_size"] == 100
+    if KINDS[kind].signs:
+        signature = (await transit.post("sign/k", input="aGk="))["signature"]
+        assert (await transit.post("verify/k", input="aGk=", signature=signature))["valid"]
+    stored = transit.engine.stored(transit.engine.key("k"), 1)
+    assert wrapping.material(stored) == secret
+
+
+@pytest.mark.parametrize(
+    ("kind", "secret", "told"),
+    [
+        ("aes256-gcm96", bytes(16), "invalid key size 16 bytes for key type aes256-gcm96"),
+        ("aes128-gcm96", bytes(32), "invalid key size 32 bytes for key type aes128-gcm96"),
+        ("hmac", bytes(31), "invalid key size 31 bytes for key type hmac"),
+        ("hmac", bytes(513), "invalid key size 513 bytes for key type hmac"),
+        ("ed25519", bytes(32), "not an unencrypted PKCS#8 key"),
+        ("ed25519", der(RSA), "expected ed25519, got rsa-2048"),
+        ("ecdsa-p256", der(ec.generate_private_key(ec.SECP384R1())), "expected ecdsa-p256, got ecdsa-p384"),
+        ("ecdsa-p256", der(ec.generate_private_key(ec.SECP256K1())), "expected ecdsa-p256, got ecdsa"),
+        ("rsa-4096", der(RSA), "expected rsa-4096, got rsa-2048"),
+        ("rsa-2048", der(dsa.generate_private_key(1024)), "expected rsa-2048, got another"),
+        ("rsa-2048", b"", "does not unwrap"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "key",
+)
+async def test_keys_of_another_type(transit, wrap, kind, secret, told):
+    wrapped = wrap(secret or bytes(8)) if secret else wrap(bytes(8))[:-4]
+    assert told in await transit.refusal("update", "keys/k/import", ciphertext=wrapped, type=kind)
+    assert await transit.get("keys/k") is None
+
+
+def damaged_rsa():
+    """A key whose private exponent belongs to another modulus, in a PKCS#8 that says otherwise."""
+    other = rsa.generate_private_key(65537, 2048).private_numbers()
+    mine = RSA.private_numbers()
+    numbers = rsa.RSAPrivateNumbers(mine.p, mine.q, other.d, mine.dmp1, mine.dmq1, mine.iqmp, mine.public_numbers)
+    return der(numbers.private_key(unsafe_skip_rsa_key_validation=True))
+
+
+def damaged_ec():
+    """A private number with somebody else's public point."""
+    mine, other = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
+
+    def point(key):
+        return key.public_key().public_bytes(serialization.Encoding.X962, serialization.PublicFormat.UncompressedPoint)
+
+    return der(mine).replace(point(mine), point(other))
+
+
+@pytest.mark.parametrize(("kind", "make"), [("rsa-2048", damaged_rsa), ("ecdsa-p256", damaged_ec)])
+async def test_keys_whose_parts_do_not_belong_together(transit, wrap, kind, make):
+    assert await transit.refusal("update", "keys/k/import", ciphertext=wrap(make()), type=kind)
+    assert await transit.get("keys/k") is None
+
+
+async def test_exponents_that_make_verifying_as_dear_as_signing(transit):
+    numbers = RSA.public_key().public_numbers()
+    for exponent in (1, 65537 + (1 << 40), numbers.n - 2):
+        try:
+            public = rsa.RSAPublicNumbers(exponent, numbers.n).public_key()
+        except ValueError:
+            continue
+        text = public.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
+        told = await transit.refusal("update", "keys/k/import", public_key=text, type="rsa-2048")
+        assert "exponent" in told
+
+
+async def test_wrappings_that_are_wrong(transit, wrap):
+    good = base64.b64decode(wrap(bytes(32)))
+    for blob, told in (
+        (b"", "too short"),
+        (bytes(512), "too short"),
+        (bytes(560), "does not decrypt"),
+        (good[:512] + bytes(40), "does not unwrap"),
+        (good[:-8], "does not unwrap"),
+        (good[:-1], "does not unwrap"),
+        (good[:512] + good[520:] + good[512:520], "does not unwrap"),
+        (good + bytes(1 << 16), "too long"),
+    ):
+        assert told in await transit.refusal("update", "keys/k/import", ciphertext=b64(blob))
+    assert "256-bit" in await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32), ephemeral_bytes=16))
+    told = await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32), mask=hashes.SHA1()))
+    assert "does not decrypt" in told
+    told = await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32)), hash_function="MD5")
+    assert told == "unknown hash function: MD5"
+
+
+async def test_importing_needs_a_wrapping_key_first(transit):
+    assert "no wrapping key yet" in await transit.refusal("update", "keys/k/import", ciphertext="AAAA")
+
+
+async def test_an_existing_key_is_not_imported_over(transit, wrap):
+    await transit.key()
+    told = await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32)))
+    assert "cannot be used with an existing key" in told
+    told = await transit.refusal("update", "keys/k/import_version", ciphertext=wrap(bytes(32)))
+    assert told == "the import_version endpoint can only be used with an imported key"
+    told = await transit.refusal("update", "keys/none/import_version", ciphertext=wrap(bytes(32)))
+    assert told.startswith("no key found with name none")
+
+
+async def test_further_versions(transit, wrap):
+    secrets = [os.urandom(32) for _ in range(2)]
+    await transit.request("update", "keys/k/import", {"ciphertext": wrap(secrets[0])})
+    text = await transit.encrypt(b"one")
+    told = await transit.refusal("update", "keys/k/rotate")
+    assert told == "imported key does not allow rotation within Vault"
+    await transit.request("update", "keys/k/import_version", {"ciphertext": wrap(secrets[1])})
+    assert await transit.decrypt(text) == b"one"
+    assert (await transit.encrypt(b"two")).startswith("vault:v2:")
+
+
+async def test_rotation_of_imported_keys(transit, wrap, clock):
+    told = await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32)), auto_rotate_period="2h")
+    assert told == "allow_rotation must be set to true if auto-rotation is enabled"
+    await transit.request(
+        "update",
+        "keys/k/import",
+        {"ciphertext": wrap(bytes(32)), "auto_rotate_period": "2h", "allow_rotation": True},
+    )
+    await transit.post("keys/k/rotate")
+    assert not (await transit.get("keys/k"))["imported_key"]
+
+
+async def test_a_public_half_verifies_and_encrypts(transit, wrap):
+    await transit.request("update", "keys/k/import", {"type": "rsa-2048", "public_key": pem(RSA)})
+    text = await transit.encrypt(b"hi")
+    told = await transit.refusal("update", "decrypt/k", ciphertext=text)
+    assert told == "cannot decrypt ciphertext, key version does not have a private counterpart"
+    told = await transit.refusal("update", "sign/k", input="aGk=")
+    assert told == "requested version for signing does not contain a private part"
+    path, data = "keys/k/import_version", {"version": 1}
+    other = rsa.generate_private_key(65537, 2048)
+    assert "does not belong" in await transit.refusal("update", path, ciphertext=wrap(der(other)), **data)
+    assert "no such key version" in await transit.refusal("update", path, ciphertext=wrap(der(RSA)), version=2)
+    mac = await transit.post("hmac/k", input="aGk=")
+    await transit.request("update", path, {"ciphertext": wrap(der(RSA)), **data})
+    assert await transit.decrypt(text) == b"hi"
+    assert await transit.post("hmac/k", input="aGk=") == mac
+    told = await transit.refusal("update", path, ciphertext=wrap(der(RSA)), **data)
+    assert told == "private key imported, key version cannot be updated"
+
+
+async def test_a_private_half_goes_to_its_public_one(transit, wrap):
+    """Whoever does not name a version means the newest one, if it lacks this key."""
+    await transit.request("update", "keys/k/import", {"type": "rsa-2048", "public_key": pem(RSA)})
+    text = await transit.encrypt(b"hi")
+    for _ in range(2):
+        await transit.request("update", "keys/k/import_version", {"ciphertext": wrap(der(RSA))})
+        assert await transit.decrypt(text) == b"hi"
+    assert (await transit.get("keys/k"))["latest_version"] == 2, "the first was complete"
+    await transit.request("update", "keys/k/import_version", {"public_key": pem(RSA)})
+    await transit.request(
+        "update", "keys/k/import_version", {"ciphertext": wrap(der(rsa.generate_private_key(65537, 2048)))}
+    )
+    assert (await transit.get("keys/k"))["latest_version"] == 4, "another key is another version"
+
+
+@pytest.mark.parametrize(
+    ("fields", "told"),
+    [
+        ({}, "provided type does not support public_key import"),
+        ({"type": "ed25519"}, "not a public key in PEM"),
+        ({"type": "ed25519", "public_key": "nonsense"}, "not a public key in PEM"),
+        ({"type": "aes256-gcm96", "public_key": pem(RSA)}, "provided type does not support public_key import"),
+        ({"type": "ed25519", "public_key": pem(RSA)}, "expected ed25519, got rsa-2048"),
+        ({"type": "des", "public_key": pem(RSA)}, "unknown key type des"),
+        ({"type": "rsa-2048", "public_key": pem(RSA), "derived": True}, "key derivation not supported"),
+        (
+            {"type": "ed25519", "public_key": pem(ed25519.Ed25519PrivateKey.generate()), "derived": True},
+            "a derived key cannot be imported as its public half",
+        ),
+    ],
+)
+async def test_public_halves_that_cannot_be(transit, fields, told):
+    assert told in await transit.refusal("update", "keys/k/import", **fields)
+
+
+async def test_both_halves_must_belong_together(transit, wrap):
+    other = rsa.generate_private_key(65537, 2048)
+    fields = {"type": "rsa-2048", "ciphertext": wrap(der(RSA))}
+    told = await transit.refusal("update", "keys/k/import", **fields, public_key=pem(other))
+    assert told == "public_key is not that of the key in ciphertext"
+    await transit.request("update", "keys/k/import", {**fields, "public_key": pem(RSA)})
+
+
+@pytest.mark.parametrize(
+    ("kind", "size", "made_by_openbao"),
+    [
+        ("aes256-gcm96", 32, "vault:v1:1DXlphu1NM5hD8bfViEVBYd5iWqpRncIYl6yYluReqS8OY9rqSNBWaNC"),
+        ("aes128-gcm96", 16, "vault:v1:8QNCWVHFHfFdm933NmloViaaYKIsNc+i6N+Yqty0tFP6uERTEzVRZ423"),
+    ],
+)
+async def test_derived_keys_are_imported_with_vaults_older_function(transit, wrap, kind, size, made_by_openbao):
+    wrapped = wrap(bytes(range(size)))
+    await transit.request("update", "keys/k/import", {"ciphertext": wrapped, "type": kind, "derived": True})
+    made = await transit.get("keys/k")
+    assert made["kdf"] == made["kdf_mode"] == "hmac-sha256-counter"
+    assert await transit.decrypt(made_by_openbao, context=b64(b"tenant")) == b"made elsewhere"
+    await transit.post("keys/k/config", exportable=True, allow_plaintext_backup=True)
+    backup = (await transit.get("backup/k"))["backup"]
+    await transit.request("update", "restore/copy", {"backup": backup})
+    assert await transit.decrypt(made_by_openbao, "copy", context=b64(b"tenant")) == b"made elsewhere"
+
+
+# --- out again
+
+
+@pytest.mark.parametrize("kind", ["aes256-gcm96", "ed25519", "ecdsa-p256", "rsa-2048", "hmac"])
+async def test_a_key_moves_from_one_mount_to_another(transit, other, wrap, kind):
+    text = (await transit.get("wrapping_key"))["public_key"]
+    await other.request("update", "keys/dest/import", {"type": "rsa-4096", "public_key": text})
+    size = {"key_size": 40} if kind == "hmac" else {}
+    await other.key("src", type=kind, exportable=True, **size)
+    await other.post("keys/src/rotate")
+    wrapped = (await other.get("byok-export/dest/src"))["keys"]
+    assert wrapped.keys() == {"1", "2"}
+    await transit.request("update", "keys/copy/import", {"type": kind, "ciphertext": wrapped["1"]})
+    await transit.request("update", "keys/copy/import_version", {"ciphertext": wrapped["2"]})
+    if KINDS[kind].encrypts:
+        assert await transit.decrypt(await other.encrypt(b"hi", "src"), "copy") == b"hi"
+    if KINDS[kind].signs:
+        signature = (await other.post("sign/src", input="aGk="))["signature"]
+        assert (await transit.post("verify/copy", input="aGk=", signature=signature))["valid"]
+    if kind == "hmac":
+        made = await other.post("hmac/src", input="aGk=")
+        assert await transit.post("hmac/copy", input="aGk=") == made
+
+
+async def test_a_key_is_wrapped_with_the_hash_that_its_receiver_knows(transit, other):
+    text = (await transit.get("wrapping_key"))["public_key"]
+    await other.request("update", "keys/dest/import", {"type": "rsa-4096", "public_key": text})
+    await other.key("src", exportable=True)
+    wrapped = (await other.body("read", "byok-export/dest/src/v1", {"hash": "sha1"}))["keys"]["1"]
+    await transit.request("update", "keys/copy/import", {"ciphertext": wrapped, "hash_function": "SHA1"})
+    assert await transit.decrypt(await other.encrypt(b"hi", "src"), "copy") == b"hi"
+    assert await other.refusal("read", "byok-export/dest/src", hash="MD5") == "unknown hash function: MD5"
+
+
+async def test_what_is_not_wrapped(transit):
+    await transit.key("rsa", type="rsa-2048")
+    await transit.key("closed")
+    await transit.key("open", exportable=True)
+    await transit.request(
+        "update", "keys/half/import", {"type": "rsa-2048", "public_key": pem(RSA), "exportable": True}
+    )
+    for path, told in (
+        ("none/open", "no such destination key to export to"),
+        ("rsa/none", "no such source key for export"),
+        ("open/rsa", "key wrapping is not supported for key type aes256-gcm96"),
+        ("rsa/closed", "key is not exportable"),
+        ("rsa/half", "a version of the key does not have a private part"),
+        ("rsa/open/9", "version does not exist or cannot be found"),
+        ("rsa/open/x", "invalid key version"),
+    ):
+        assert await transit.refusal("read", f"byok-export/{path}") == told
+    assert (await transit.get("byok-export/rsa/open/latest"))["keys"].keys() == {"1"}
+
+
+# --- agreement
+
+
+@pytest.mark.parametrize("curve", ["p256", "p384", "p521"])
+async def test_two_holders_derive_the_same_key(transit, other, curve):
+    for mount in (transit, other):
+        await mount.key("mine", type=f"ecdsa-{curve}")
+    publics = [(await mount.get("keys/mine"))["keys"]["1"]["public_key"] for mount in (transit, other)]
+    for mount, peer in zip((transit, other), reversed(publics), strict=True):
+        await mount.request("update", "derive-key/shared", {"base_key_name": "mine", "peer_public_key": peer})
+    assert await other.decrypt(await transit.encrypt(b"hi", "shared"), "shared") == b"hi"
+    await transit.request("update", "derive-key/shared", {"base_key_name": "mine", "peer_public_key": publics[1]})
+    assert (await transit.get("keys/shared"))["latest_version"] == 2
+
+
+async def test_agreements_that_cannot_be(transit):
+    await transit.key("mine", type="ecdsa-p256")
+    await transit.key("ed", type="ed25519")
+    await transit.key("own")
+    await transit.request("update", "keys/half/import", {"type": "rsa-2048", "public_key": pem(RSA)})
+    good = {"base_key_name": "mine", "peer_public_key": pem(ec.generate_private_key(ec.SECP256R1()))}
+    for fields, told in (
+        ({"peer_public_key": ""}, "peer public key not provided"),
+        ({"peer_public_key": "x"}, "failed to parse supplied peer public key PEM"),
+        ({"peer_public_key": pem(ec.generate_private_key(ec.SECP384R1()))}, "does not match peer public key curve"),
+        ({"peer_public_key": pem(RSA)}, "does not match peer public key curve"),
+        ({"base_key_name": "none"}, "specified base key not found"),
+        ({"base_key_name": "ed"}, "base key type ed25519 does not support key agreement"),
+        ({"base_key_version": 2}, "higher than the latest key version"),
+        ({"derived_key_type": "rsa-2048"}, "unknown key type rsa-2048"),
+        ({"key_derivation_algorithm": "x"}, "key derivation algorithm x not supported"),
+    ):
+        assert told in await transit.refusal("update", "derive-key/new", **{**good, **fields})
+    told = await transit.refusal("update", "derive-key/own", **good)
+    assert told == "the import_version endpoint can only be used with an imported key"
+    await transit.request("update", "derive-key/new", good)
+    told = await transit.refusal("update", "derive-key/new", **good, derived_key_type="aes128-gcm96")
+    assert told == "key new is of type aes256-gcm96, not aes128-gcm96"
