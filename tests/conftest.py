@@ -13,6 +13,8 @@ from support.postgres import Postgres, running_postgres
 from support.server import Server, running_dev
 from support.slapd import Directory, running_slapd
 
+pytest.register_assert_rewrite("support.client_suite")
+
 # Wall-clock deadlines fail on a busy machine, not on a slow function.
 settings.register_profile("default", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("default")

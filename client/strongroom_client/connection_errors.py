@@ -1,6 +1,5 @@
 """Messages for connection failures, worded like those of Go's client because scripts match them."""
 
-import http.client
 import socket
 import ssl
 from urllib.parse import urlsplit
@@ -10,28 +9,32 @@ UNKNOWN_CA_CODES = frozenset({2, 18, 19, 20, 21})
 PLAINTEXT_REASONS = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST"})
 
 
-def describe_failure(error: Exception, url: str, called: str) -> str:  # noqa: PLR0911  -- one return per reason
-    """Describe a failure in one line that names only the URL's host and port. `called` is `tcp HOST:PORT`."""
+def describe_failure(error: Exception, url: str, peer: str) -> str:  # noqa: PLR0911  -- one return per reason
+    """Describe a failure in one line that names only the URL's host and port. `peer` is `tcp HOST:PORT`."""
     parts = urlsplit(url)
-    place = f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
+    authority = f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
     if isinstance(error, ssl.SSLError):
-        return _describe_tls_failure(error, place)
+        return _describe_tls_failure(error, authority)
     match error:
         case ConnectionRefusedError():
-            return f"dial {called}: connect: connection refused"
+            return f"dial {peer}: connect: connection refused"
         case TimeoutError():
             return "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
         case socket.gaierror():
-            return f"dial tcp: lookup {called.removeprefix('tcp ').rpartition(':')[0]}: no such host"
-        case http.client.RemoteDisconnected() | http.client.IncompleteRead():
-            return "EOF" if parts.scheme == "https" else f"EOF; if this port speaks TLS, the address is https://{place}"
+            return f"dial tcp: lookup {peer.removeprefix('tcp ').rpartition(':')[0]}: no such host"
+        case EOFError():
+            return (
+                "EOF"
+                if parts.scheme == "https"
+                else f"EOF; if this port speaks TLS, the address is https://{authority}"
+            )
         case OSError():
-            return f"dial {called}: {(error.strerror or str(error) or 'connection failed').lower()}"
+            return f"dial {peer}: {(error.strerror or str(error) or 'connection failed').lower()}"
         case _:
             return f"malformed HTTP response ({type(error).__name__})"
 
 
-def _describe_tls_failure(error: ssl.SSLError, place: str) -> str:
+def _describe_tls_failure(error: ssl.SSLError, authority: str) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         reason = error.verify_message
         if error.verify_code in UNKNOWN_CA_CODES:
@@ -41,5 +44,5 @@ def _describe_tls_failure(error: ssl.SSLError, place: str) -> str:
         return f"tls: failed to verify certificate: x509: {reason}"
     if error.reason in PLAINTEXT_REASONS:
         reason = "http: server gave HTTP response to HTTPS client"
-        return f"{reason}; for a development server: export VAULT_ADDR=http://{place}"
+        return f"{reason}; for a development server: export VAULT_ADDR=http://{authority}"
     return f"tls: {(error.reason or 'handshake failed').lower().replace('_', ' ')}"

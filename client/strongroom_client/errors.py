@@ -15,12 +15,20 @@ class ContentInvalid(ClientError):
     """The content cannot be sent unchanged, so nothing was sent."""
 
 
-class ConnectionFailed(ClientError):
-    """No response was received. The message names the method and the URL, like that of Go's client."""
+class CredentialsUnavailable(ClientError):
+    """A login method cannot obtain its credentials, for example because a file is missing."""
 
-    def __init__(self, method: str, url: str, reason: str, *, is_retryable: bool = True) -> None:
+
+class ConnectionFailed(ClientError):
+    """No response was received. The message names the method and the URL, like that of Go's client.
+
+    `was_sent` is false only if the server cannot have received the request.
+    """
+
+    def __init__(self, method: str, url: str, reason: str, *, is_retryable: bool = True, was_sent: bool = True) -> None:
         super().__init__(f'{method.capitalize()} "{url}": {reason}')
         self.is_retryable = is_retryable
+        self.was_sent = was_sent
 
 
 class ResponseInvalid(ClientError):
@@ -61,3 +69,36 @@ class APIError(ClientError):
         if self.is_raw:
             return head + "\n".join(self.errors)
         return head + "\n".join(f"* {line}" for line in self.errors)
+
+
+class RequestFailed(ClientError):
+    """A request of the async client failed, after all retries.
+
+    `status` is the HTTP status, or 0 without a response. `errors` holds the server's messages. `retry_after_seconds`
+    is the delay that the server requested, if any.
+    """
+
+    def __init__(
+        self, message: str, *, status: int = 0, errors: Sequence[str] = (), retry_after_seconds: float | None = None
+    ) -> None:
+        super().__init__(message)
+        self.status = status
+        self.errors = tuple(errors)
+        self.retry_after_seconds = retry_after_seconds
+
+    @property
+    def is_transient(self) -> bool:
+        """Whether the server was unreachable, overloaded or failing, so that the same request may succeed later."""
+        return self.status in {0, 408, 412, 429} or self.status >= 500
+
+
+class RequestRejected(RequestFailed):
+    """The request changed nothing: the server rejected it, it was never delivered, or it was a read."""
+
+
+class NotFound(RequestRejected):
+    """Nothing exists at the path, or the secret was deleted."""
+
+
+class OutcomeUnknown(RequestFailed):
+    """A write may or may not have been applied, so the client did not retry it."""

@@ -13,6 +13,8 @@ MERGE_PATCH = "application/merge-patch+json"
 # The characters that Go does not escape in a path, except "$", which a shell would expand in the curl command.
 PATH_SAFE = "/:@&=+,;~"
 
+Query = Mapping[str, str | list[str]]
+
 
 class Request(NamedTuple):
     """A request to the server. `path` is decoded and relative to `/v1/`."""
@@ -38,7 +40,7 @@ def encode_path(path: str) -> str:
     return quote(path, safe=PATH_SAFE, errors="surrogateescape")
 
 
-def encode_query(query: Mapping[str, str | list[str]]) -> str:
+def encode_query(query: Query) -> str:
     """Encode a query string with sorted keys. Raises ContentInvalid."""
     try:
         return urlencode({name: query[name] for name in sorted(query)}, doseq=True)

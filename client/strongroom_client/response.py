@@ -7,6 +7,8 @@ from strongroom_client.errors import ResponseInvalid
 from strongroom_client.json_text import read_json
 
 Body = dict[str, Any]
+RESPONSE_BYTES_MAX = 128 * 1024 * 1024
+REDIRECTS = frozenset({301, 302, 307, 308})
 WRAPPED = (
     "The response was wrapped, as -wrap-ttl or VAULT_WRAP_TTL requests, so this command cannot read it. "
     "Run it without: -wrap-ttl=0"
@@ -50,15 +52,20 @@ class ResponseEnvelope(NamedTuple):
 
 
 class Response(NamedTuple):
-    """A response from the server."""
+    """A response from the server. The async client also sets `header_pairs`, which keeps repeated headers."""
 
     status: int
     headers: Mapping[str, str]
     body: bytes
+    header_pairs: tuple[tuple[str, str], ...] = ()
 
     def __repr__(self) -> str:
         """Omit the body, which holds secrets."""
         return f"<response {self.status}>"
+
+    def get_header(self, name: str) -> str:
+        """Return a header's value, or an empty string. The name is case-insensitive."""
+        return next((value for key, value in self.headers.items() if key.lower() == name.lower()), "")
 
     def json(self) -> Body:
         """Parse the body as a JSON object; an empty body yields an empty dict. Raises ResponseInvalid."""
@@ -149,6 +156,24 @@ def parse_envelope(body: Body) -> ResponseEnvelope:
         wrap_info=wrap_info if isinstance(wrap_info, dict) else None,
         mount_type=str(body.get("mount_type") or ""),
     )
+
+
+def extract_errors(response: Response) -> tuple[list[str], bool]:
+    """Return the messages of an error response, and whether they are a raw body rather than Vault's JSON."""
+    if response.status in REDIRECTS:
+        location = response.get_header("Location")
+        return [f"nothing was done: the server redirects to {location}, and this redirect was not followed"], False
+    try:
+        body = response.json()
+        # KV version 2 rejects an invalid path with warnings instead of errors.
+        errors = body.get("errors") or body.get("warnings")
+        if not errors and ("errors" in body or "request_id" in body):
+            errors = []  # Vault sends no message when nothing exists at the path
+    except ResponseInvalid:
+        errors = None
+    if isinstance(errors, list):
+        return [str(line) for line in errors], False
+    return [response.body.decode("utf-8", "replace")], True
 
 
 def _coerce_integer(value: Any) -> int:

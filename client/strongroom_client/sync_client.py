@@ -1,4 +1,4 @@
-"""The HTTP client: adds the token and configured headers to each request, retries, and follows one redirect."""
+"""The CLI's blocking client: adds the token and headers to each request, retries, and follows one redirect."""
 
 import contextlib
 import http.client
@@ -7,35 +7,28 @@ import ssl
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, BinaryIO
-from urllib.parse import urljoin, urlsplit, urlunsplit
 
 from strongroom_client.connection_errors import describe_failure
-from strongroom_client.errors import APIError, ClientError, ConnectionFailed, ResponseInvalid, SettingsInvalid
+from strongroom_client.endpoint import Endpoint, check_token, follow_redirect
+from strongroom_client.errors import APIError, ClientError, ConnectionFailed, ResponseInvalid
 from strongroom_client.request import (
-    MERGE_PATCH,
-    TOKEN_HEADER,
+    Query,
     Request,
     clean_path,
     encode_json,
-    encode_path,
-    encode_query,
 )
-from strongroom_client.response import Response
+from strongroom_client.response import REDIRECTS, RESPONSE_BYTES_MAX, Response, extract_errors
 from strongroom_client.retry import compute_retry_delay, is_retryable
-from strongroom_client.settings import Settings, is_header_value, redact_address, split_address
-from strongroom_client.sync_transport import Target, build_basic_auth, describe_peer, open_connection
+from strongroom_client.settings import Settings, redact_address
+from strongroom_client.sync_transport import describe_peer, open_connection
 from strongroom_client.tls import create_tls_context
 
-RESPONSE_BYTES_MAX = 128 * 1024 * 1024
 UPLOAD_BYTES = 256 * 1024
 """The chunk size for file uploads."""
 
 WRAP = "sys/wrapping/wrap"
 WRAP_TTL_DEFAULT = "5m"
 """Default wrapping TTL for `WRAP`, whose response is useful only when wrapped. Vault's client does the same."""
-
-REDIRECTS = frozenset({301, 302, 307, 308})
-Query = Mapping[str, str | list[str]]
 
 
 class DryRun(ClientError):
@@ -62,17 +55,8 @@ class SyncClient:
         self._token = token
         self._sleep = sleep
         self._tls: ssl.SSLContext | None = None
-        try:
-            self._address = split_address(settings.address)
-        except SettingsInvalid as error:
-            raise SettingsInvalid(f"failed to create client: {error}") from error
-        if not token.isprintable():
-            raise SettingsInvalid("configured Vault token contains non-printable characters and cannot be used")
-        for name, value in settings.headers:
-            if not is_header_value(value):
-                raise SettingsInvalid(f"the {name} header contains non-printable characters and cannot be used")
-        if not is_header_value(settings.namespace) or not is_header_value(token):
-            raise SettingsInvalid("the namespace or the token contains characters a header cannot hold")
+        self._endpoint = Endpoint(settings)
+        check_token(token)
 
     @property
     def token(self) -> str:
@@ -81,12 +65,12 @@ class SyncClient:
 
     def with_token(self, token: str) -> "SyncClient":
         """Create a client with the same settings, another token and no response wrapping."""
-        settings = self.settings._replace(address=self._address.geturl(), wrap_ttl="")
+        settings = self.settings._replace(address=self._endpoint.address.geturl(), wrap_ttl="")
         return SyncClient(settings, token, is_dry=self.is_dry, sleep=self._sleep)
 
     def with_settings(self, **changes: Any) -> "SyncClient":
         """Create a client with the same token and some settings replaced. Raises SettingsInvalid."""
-        settings = self.settings._replace(**{"address": self._address.geturl(), **changes})
+        settings = self.settings._replace(**{"address": self._endpoint.address.geturl(), **changes})
         return SyncClient(settings, self._token, is_dry=self.is_dry, sleep=self._sleep)
 
     def call(
@@ -110,10 +94,10 @@ class SyncClient:
         request = self.build(method, path, content, query, is_wrapped=is_wrapped)
         if self.is_dry and not ignore_dry_run:
             raise DryRun(request)
-        reply = self._send_with_retries(request)
-        if reply.status < 300 or (not_found_ok and reply.status == 404):
-            return reply
-        raise self._error(request, reply)
+        response = self._send_with_retries(request)
+        if response.status < 300 or (not_found_ok and response.status == 404):
+            return response
+        raise build_api_error(request, response)
 
     def build(
         self,
@@ -125,27 +109,8 @@ class SyncClient:
         is_wrapped: bool = True,
     ) -> Request:
         """Build a request with its URL and all its headers."""
-        cleaned = clean_path(path)
-        address = self._address
-        base = (
-            "http://localhost" if address.scheme == "unix" else redact_address(f"{address.scheme}://{address.netloc}")
-        )
-        prefix = "" if address.scheme == "unix" else address.path.rstrip("/")
-        url = f"{base}{prefix}/v1/{encode_path(cleaned)}"
-        if query:
-            url += "?" + encode_query(query)
-        headers = {"X-Vault-Request": "true"}
-        if self._token:
-            headers[TOKEN_HEADER] = self._token
-        if self.settings.namespace:
-            headers["X-Vault-Namespace"] = clean_path(self.settings.namespace.strip()) + "/"
-        wrap_ttl = self.settings.wrap_ttl or (WRAP_TTL_DEFAULT if cleaned == WRAP and method != "GET" else "")
-        if wrap_ttl and is_wrapped:
-            headers["X-Vault-Wrap-TTL"] = wrap_ttl
-        if body is not None:
-            headers["Content-Type"] = MERGE_PATCH if method == "PATCH" else "application/json"
-        headers.update(self.settings.headers)
-        return Request(method, url, cleaned, headers, body)
+        wrap_ttl = self.settings.wrap_ttl or (WRAP_TTL_DEFAULT if clean_path(path) == WRAP and method != "GET" else "")
+        return self._endpoint.build_request(method, path, body, query, self._token, wrap_ttl if is_wrapped else "")
 
     def open(
         self,
@@ -170,7 +135,7 @@ class SyncClient:
         if response.status < 300:
             return response
         if response.status in REDIRECTS and not self.settings.disable_redirects:
-            followed = self._follow_redirect(request, response)
+            followed = follow_redirect(request, response.headers.get("Location", ""))
             if followed is not None:
                 response.close()
                 if upload is not None:
@@ -178,57 +143,29 @@ class SyncClient:
                 response = self._open_response(followed, upload, timeout_seconds)
                 if response.status < 300:
                     return response
-        with response:
-            reply = Response(response.status, dict(response.headers.items()), _read_body(response))
-        raise self._error(request, reply)
+        raise build_api_error(request, _read_response(response))
 
     def _send_with_retries(self, request: Request) -> Response:
         attempt = 0
         while True:
-            reply = None
+            response = None
             try:
-                reply = self._send(request)
+                response = self._send(request)
             except ConnectionFailed as error:
                 if attempt >= self.settings.retries_max or not error.is_retryable:
                     raise
             else:
-                if attempt >= self.settings.retries_max or not is_retryable(reply):
-                    return reply
-            self._sleep(compute_retry_delay(attempt, reply))
+                if attempt >= self.settings.retries_max or not is_retryable(response):
+                    return response
+            self._sleep(compute_retry_delay(attempt, response))
             attempt += 1
 
     def _send(self, request: Request) -> Response:
-        with self._open_response(request, None) as response:
-            reply = Response(response.status, dict(response.headers.items()), _read_body(response))
-            if reply.status not in REDIRECTS or self.settings.disable_redirects:
-                return reply
-            followed = self._follow_redirect(request, response)
-        if followed is None:
-            return reply
-        with self._open_response(followed, None) as response:
-            return Response(response.status, dict(response.headers.items()), _read_body(response))
-
-    def _follow_redirect(self, request: Request, response: http.client.HTTPResponse) -> Request | None:
-        """Return the request for the redirect's location, or None without one. Standbys redirect to the active node.
-
-        The request carries the token, so only http(s) is followed, and never from TLS to plaintext. Raises
-        ConnectionFailed.
-        """
-        location = response.headers.get("Location", "")
-        if not location:
-            return None
-        origin = urlsplit(request.url)
-        try:
-            target = urlsplit(urljoin(request.url, location))
-            is_usable = target.scheme in {"http", "https"} and bool(target.hostname) and target.port != 0
-        except ValueError:
-            is_usable = False
-        if not is_usable:
-            raise ConnectionFailed(request.method, request.url, "unusable redirect", is_retryable=False)
-        if origin.scheme == "https" and target.scheme != "https":
-            reason = "redirect would cause protocol downgrade"
-            raise ConnectionFailed(request.method, request.url, reason, is_retryable=False)
-        return request._replace(url=urlunsplit(target))
+        response = _read_response(self._open_response(request, None))
+        if response.status not in REDIRECTS or self.settings.disable_redirects:
+            return response
+        followed = follow_redirect(request, response.get_header("Location"))
+        return response if followed is None else _read_response(self._open_response(followed, None))
 
     def _open_response(
         self, request: Request, upload: BinaryIO | None, timeout_seconds: float = 0.0
@@ -236,24 +173,26 @@ class SyncClient:
         settings = self.settings
         if timeout_seconds > settings.timeout_seconds:
             settings = settings._replace(timeout_seconds=timeout_seconds)
-        url = urlsplit(request.url)
-        is_own = url.netloc == "localhost" and self._address.scheme == "unix"
-        target = Target(url, (self._address.netloc + self._address.path) if is_own else "")
+        target = self._endpoint.locate(request)
         connection, proxy_headers = open_connection(target, settings, self._load_tls)
-        where = urlunsplit(("", "", url.path, url.query, "")) if proxy_headers is None else request.url
-        headers = {**request.headers, **(proxy_headers or {}), "Connection": "close"}
-        if self._address.username is not None and url.netloc == self._address.netloc.rpartition("@")[2]:
-            headers.setdefault("Authorization", build_basic_auth(self._address))  # like Go; never to another host
+        where = target.origin_form if proxy_headers is None else request.url
+        headers = {
+            **self._endpoint.authorize(target),
+            **request.headers,
+            **(proxy_headers or {}),
+            "Connection": "close",
+        }
         try:
             if upload is None:
                 connection.request(request.method, where, body=request.body, headers=headers)
             else:
-                _send(connection, request.method, where, upload, headers)
+                _upload(connection, request.method, where, upload, headers)
             return connection.getresponse()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             is_final = isinstance(error, ssl.SSLError)
-            reason = describe_failure(error, request.url, describe_peer(connection))
+            is_eof = isinstance(error, http.client.RemoteDisconnected | http.client.IncompleteRead)
+            reason = describe_failure(EOFError() if is_eof else error, request.url, describe_peer(connection))
             raise ConnectionFailed(request.method, request.url, reason, is_retryable=not is_final) from error
         except ValueError as error:
             connection.close()
@@ -265,19 +204,21 @@ class SyncClient:
             self._tls = create_tls_context(settings)
         return self._tls
 
-    def _error(self, request: Request, reply: Response) -> APIError:
-        errors, is_raw = _extract_errors(reply)
-        return APIError(
-            method=request.method,
-            url=request.url,
-            status=reply.status,
-            errors=errors,
-            is_raw=is_raw,
-            namespace=request.headers.get("X-Vault-Namespace", ""),
-        )
+
+def build_api_error(request: Request, response: Response) -> APIError:
+    """Create the error for a response with an error status."""
+    errors, is_raw = extract_errors(response)
+    return APIError(
+        method=request.method,
+        url=request.url,
+        status=response.status,
+        errors=errors,
+        is_raw=is_raw,
+        namespace=request.headers.get("X-Vault-Namespace", ""),
+    )
 
 
-def _send(
+def _upload(
     connection: http.client.HTTPConnection, method: str, where: str, upload: BinaryIO, headers: Mapping[str, str]
 ) -> None:
     """Upload a file. A server that rejects it may disconnect early, but its response can still be read."""
@@ -296,25 +237,9 @@ def iter_chunks(read: Callable[[], bytes]) -> Iterator[bytes]:
         raise ResponseInvalid("the server's response is truncated") from error
 
 
-def _read_body(response: http.client.HTTPResponse) -> bytes:
-    body = next(iter_chunks(lambda: response.read(RESPONSE_BYTES_MAX + 1)), b"")
+def _read_response(response: http.client.HTTPResponse) -> Response:
+    with response:
+        body = next(iter_chunks(lambda: response.read(RESPONSE_BYTES_MAX + 1)), b"")
     if len(body) > RESPONSE_BYTES_MAX:
         raise ResponseInvalid(f"the server's response is longer than {RESPONSE_BYTES_MAX} bytes")
-    return body
-
-
-def _extract_errors(reply: Response) -> tuple[list[str], bool]:
-    if reply.status in REDIRECTS:
-        place = next((value for name, value in reply.headers.items() if name.lower() == "location"), "")
-        return [f"nothing was done: the server sends on to {place}, and this redirect was not followed"], False
-    try:
-        answer = reply.json()
-        # KV version 2 rejects an invalid path with warnings instead of errors.
-        errors = answer.get("errors") or answer.get("warnings")
-        if not errors and ("errors" in answer or "request_id" in answer):
-            errors = []  # Vault sends no message when nothing exists at the path
-    except ResponseInvalid:
-        errors = None
-    if isinstance(errors, list):
-        return [str(line) for line in errors], False
-    return [reply.body.decode("utf-8", "replace")], True
+    return Response(response.status, dict(response.headers.items()), body)

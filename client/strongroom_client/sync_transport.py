@@ -1,19 +1,13 @@
-"""Client connections: plaintext, TLS, Unix socket, or through a proxy."""
+"""Blocking connections: plaintext, TLS, Unix socket, or through a proxy."""
 
 import http.client
-import os
 import socket
 import ssl
-from base64 import b64encode
 from collections.abc import Callable, Mapping
-from typing import NamedTuple
-from urllib.parse import SplitResult, unquote, urlsplit
 
-from strongroom_client.errors import SettingsInvalid
+from strongroom_client.endpoint import PORTS, Target, build_basic_auth, find_proxy
 from strongroom_client.settings import Settings
 from strongroom_client.tls import create_tls_context
-
-PORTS = {"http": 80, "https": 443}
 
 
 class UnixConnection(http.client.HTTPConnection):
@@ -54,13 +48,6 @@ class TLSConnection(http.client.HTTPConnection):
         self.sock = self._context.wrap_socket(self.sock, server_hostname=self._name)
 
 
-class Target(NamedTuple):
-    """The target of a request: a URL and, for a unix address, the socket's path."""
-
-    url: SplitResult
-    socket_path: str = ""
-
-
 def open_connection(
     target: Target, settings: Settings, load_tls: Callable[[Settings], ssl.SSLContext] = create_tls_context
 ) -> tuple[http.client.HTTPConnection, Mapping[str, str] | None]:
@@ -73,7 +60,7 @@ def open_connection(
         return UnixConnection(target.socket_path, timeout), None
     scheme, host = target.url.scheme, target.url.hostname or ""
     port = target.url.port or PORTS[scheme]
-    proxy = _select_proxy(settings, target.url)
+    proxy = find_proxy(settings, target.url)
     if proxy is None:
         if scheme == "http":
             return http.client.HTTPConnection(host, port, timeout=timeout), None
@@ -85,27 +72,3 @@ def open_connection(
     tunnel = TLSConnection(via, via_port, timeout, load_tls(settings), settings.tls_server_name or host)
     tunnel.set_tunnel(host, port, headers)
     return tunnel, None
-
-
-def build_basic_auth(address: SplitResult) -> str:
-    """Return the Basic authentication header value for the user name and password in an address."""
-    given = f"{unquote(address.username or '')}:{unquote(address.password or '')}".encode()
-    return f"Basic {b64encode(given).decode()}"
-
-
-def _select_proxy(settings: Settings, url: SplitResult) -> SplitResult | None:
-    text: str | None = settings.proxy
-    if not text:
-        if not any(os.environ.get(name) for name in (f"{url.scheme}_proxy", f"{url.scheme}_proxy".upper())):
-            return None
-        from urllib.request import getproxies_environment  # noqa: PLC0415  -- slow to import; proxies are rare
-
-        from strongroom_client.proxies import select_proxy  # noqa: PLC0415
-
-        text = select_proxy(url.geturl(), getproxies_environment())
-        if text is None:
-            return None
-    parts = urlsplit(text if "://" in text else f"http://{text}")
-    if parts.scheme != "http" or not parts.hostname:
-        raise SettingsInvalid("only http:// proxies can be used")
-    return parts

@@ -1,12 +1,49 @@
-"""A fake server for each test."""
+"""A fake server for each test, and real servers that the tests share."""
 
-from collections.abc import Iterator
+import os
+import secrets
+import sys
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 
 import pytest
 from support.fake_vault import FakeVault, running_fake
+from support.server import Server, running_dev
+
+from strongroom_client import Client, token
+
+
+@pytest.fixture(autouse=True)
+def _no_vault_variables(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in list(os.environ):
+        if name.startswith(("VAULT_", "BAO_")) and name != "VAULT_WORKERS":
+            monkeypatch.delenv(name)
 
 
 @pytest.fixture
 def vault() -> Iterator[FakeVault]:
     with running_fake() as fake:
         yield fake
+
+
+@pytest.fixture(scope="session")
+def openbao() -> Iterator[Server]:
+    with running_dev(binary=Path(sys.executable).with_name("bao")) as server:
+        yield server
+
+
+@pytest.fixture(params=["dev_server", "openbao"])
+def server(request: pytest.FixtureRequest) -> Server:
+    return request.getfixturevalue(request.param)
+
+
+@pytest.fixture
+async def root(server: Server) -> AsyncIterator[Client]:
+    async with Client(server.address, login=token(server.token)) as client:
+        yield client
+
+
+@pytest.fixture
+def name() -> str:
+    """A name for mounts, roles and secrets that no other test uses."""
+    return "t" + secrets.token_hex(4)

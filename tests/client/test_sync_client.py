@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from support.fake_vault import FakeVault, running_fake
 
+from strongroom_client.endpoint import follow_redirect
 from strongroom_client.errors import APIError, ConnectionFailed, ResponseInvalid, SettingsInvalid
 from strongroom_client.request import format_curl_command
 from strongroom_client.response import Response
@@ -108,7 +109,7 @@ def test_a_password_in_the_address_is_sent_there_and_never_shown(vault: FakeVaul
 
 def test_a_redirect_loop_ends(vault: FakeVault) -> None:
     vault.answer("GET", "kv/a", status=307, Location="/v1/kv/a")
-    with pytest.raises(APIError, match="nothing was done: the server sends on to /v1/kv/a,") as failed:
+    with pytest.raises(APIError, match="nothing was done: the server redirects to /v1/kv/a,") as failed:
         client_of(vault).call("GET", "kv/a")
     assert (failed.value.status, len(vault.asked)) == (307, 2)
 
@@ -128,15 +129,9 @@ def test_strange_redirects_are_refused(vault: FakeVault, location: str) -> None:
 
 
 def test_the_token_never_leaves_tls_by_a_redirect() -> None:
-    client = SyncClient(Settings(address="https://127.0.0.1:1"), "hvs.secret")
-    request = client.build("GET", "kv/a")
-
-    class Response:
-        def __init__(self) -> None:
-            self.headers = {"Location": "http://evil.example/v1/kv/a"}
-
+    request = SyncClient(Settings(address="https://vault.example:8200"), "s.token").build("GET", "kv/a")
     with pytest.raises(ConnectionFailed, match="protocol downgrade"):
-        client._follow_redirect(request, Response())  # type: ignore[arg-type]
+        follow_redirect(request, "http://vault.example:8200/v1/kv/a")
 
 
 @pytest.mark.parametrize("status", [412, 429, 500, 502, 503])

@@ -5,8 +5,9 @@ from typing import Any, Final, NamedTuple
 
 from strongroom_client.environment import variable
 from strongroom_client.errors import ClientError, ContentInvalid
+from strongroom_client.request import Query
 from strongroom_client.response import Response
-from strongroom_client.sync_client import DryRun, Query, SyncClient
+from strongroom_client.sync_client import DryRun, SyncClient
 from strongroom_node.cli.errors import SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flags
 from strongroom_node.cli.http_flags import client_settings

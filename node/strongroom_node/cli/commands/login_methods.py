@@ -1,10 +1,15 @@
-"""The auth methods: how each turns credentials into a login request, and its help."""
+"""The auth methods: the prompts for each one's credentials, and its help."""
 
+import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from strongroom_client.errors import APIError
-from strongroom_client.response import Body, ResponseEnvelope
+from strongroom_client.auth import requests
+from strongroom_client.auth.aws_login import build_aws_login, find_aws_keys
+from strongroom_client.auth.requests import LoginRequest, convert_token_lookup
+from strongroom_client.aws_signature import AWSKeys
+from strongroom_client.errors import APIError, CredentialsUnavailable
+from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.credentials import Credentials, LoginFailed
 
@@ -19,55 +24,35 @@ class Method(NamedTuple):
 PASSWORD: Final = "Password (will be hidden): "
 
 
+def _send(client: SyncClient, request: LoginRequest) -> ResponseEnvelope | None:
+    return client.call("PUT", request.path, request.body).envelope()
+
+
 def _log_in_with_token(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     token = credentials.secret("token", "Token (will be hidden): ").strip()
     if not token:
         raise LoginFailed("missing token")
     if credentials.values.get("lookup", "true") in {"false", "0", "f"}:
-        return token_secret({"id": token})
+        return convert_token_lookup({"id": token})
     try:
         reply = client.with_token(token).call("GET", "auth/token/lookup-self")
     except APIError as error:
         raise LoginFailed(f"error looking up token: {error}") from error
-    return token_secret({**reply.data(), "id": token})
-
-
-def token_secret(data: Body) -> ResponseEnvelope:
-    """Convert a token's lookup data to the form of a login response."""
-    auth: Body = {
-        "client_token": data.get("id"),
-        "accessor": data.get("accessor") or "",
-        "policies": _merge_policies(data),
-        "token_policies": data.get("policies"),
-        "identity_policies": data.get("identity_policies"),
-        "metadata": data.get("meta"),
-        "orphan": data.get("orphan") is True,
-        "entity_id": data.get("entity_id") or "",
-        "lease_duration": data.get("ttl") or 0,
-        "renewable": data.get("renewable") is True,
-        "mfa_requirement": None,
-    }
-    return ResponseEnvelope("", "", 0, False, None, None, auth, None)
-
-
-def _merge_policies(data: Body) -> list[str]:
-    names: set[str] = set()
-    for key in ("policies", "identity_policies"):
-        value = data.get(key)
-        names.update(str(name) for name in (value if isinstance(value, list) else []))
-    return sorted(names)
+    return convert_token_lookup({**reply.data(), "id": token})
 
 
 def _log_in_with_password(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
     username = credentials.need("username").lower() if credentials.path == "userpass" else credentials.need("username")
-    body = {"password": credentials.secret("password", PASSWORD)}
-    passcode = credentials.values.get("passcode") or credentials.values.get("totp")
-    if passcode:
-        body["passcode"] = passcode
-    for name in ("method", "provider"):
-        if credentials.values.get(name):
-            body[name] = credentials.values[name]
-    return client.call("PUT", f"auth/{credentials.path}/login/{username}", body).envelope()
+    values = credentials.values
+    request = requests.build_password_login(
+        credentials.path,
+        username,
+        credentials.secret("password", PASSWORD),
+        passcode=values.get("passcode") or values.get("totp", ""),
+        method=values.get("method", ""),
+        provider=values.get("provider", ""),
+    )
+    return _send(client, request)
 
 
 def _log_in_with_ldap(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
@@ -80,32 +65,36 @@ def _log_in_with_github(client: SyncClient, credentials: Credentials) -> Respons
     found = credentials.values.get("token") or credentials.environment.get("VAULT_AUTH_GITHUB_TOKEN", "")
     given = credentials._replace(values={**credentials.values, "token": found})
     token = given.secret("token", "GitHub Personal Access Token (will be hidden): ")
-    return client.call("PUT", f"auth/{credentials.path}/login", {"token": token}).envelope()
+    return _send(client, requests.build_github_login(credentials.path, token))
 
 
 def _log_in_with_cert(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
-    body = {"name": credentials.values["name"]} if credentials.values.get("name") else {}
-    return client.call("PUT", f"auth/{credentials.path}/login", body).envelope()
+    return _send(client, requests.build_cert_login(credentials.path, credentials.values.get("name", "")))
 
 
 def _log_in_with_approle(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
-    body = {"role_id": credentials.need("role_id")}
-    if credentials.values.get("secret_id"):
-        body["secret_id"] = credentials.values["secret_id"]
-    return client.call("PUT", f"auth/{credentials.path}/login", body).envelope()
+    role_id, secret_id = credentials.need("role_id"), credentials.values.get("secret_id", "")
+    return _send(client, requests.build_approle_login(credentials.path, role_id, secret_id))
 
 
 def _log_in_with_jwt(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
-    body = {"jwt": credentials.secret("jwt", "JWT (will be hidden): ")}
-    if credentials.values.get("role"):
-        body["role"] = credentials.values["role"]
-    return client.call("PUT", f"auth/{credentials.path}/login", body).envelope()
+    jwt = credentials.secret("jwt", "JWT (will be hidden): ")
+    return _send(client, requests.build_jwt_login(credentials.path, jwt, credentials.values.get("role", "")))
 
 
 def _log_in_with_aws(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
-    from strongroom_node.cli.commands.login_aws import authenticate  # only this method needs request signing
-
-    return authenticate(client, credentials)
+    values = credentials.values
+    if values.get("aws_access_key_id") and values.get("aws_secret_access_key"):
+        keys = AWSKeys(
+            values["aws_access_key_id"], values["aws_secret_access_key"], values.get("aws_security_token", "")
+        )
+    else:
+        try:
+            keys = find_aws_keys(credentials.environment)
+        except CredentialsUnavailable as error:
+            raise LoginFailed(str(error)) from error
+    options = {name: values.get(name, "") for name in ("role", "region", "header_value")}
+    return _send(client, build_aws_login(credentials.path, keys, time.time(), **options))
 
 
 def _log_in_with_oidc(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:

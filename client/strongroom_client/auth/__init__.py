@@ -1,0 +1,21 @@
+"""Login methods. Each function returns a LoginMethod for `Client(login=...)` or for a TokenRenewer."""
+
+from strongroom_client.auth.approle_login import approle
+from strongroom_client.auth.aws_login import aws
+from strongroom_client.auth.method import LoginMethod
+from strongroom_client.auth.methods import cert, github, jwt, kubernetes, ldap, radius, token, token_file, userpass
+
+__all__ = [
+    "LoginMethod",
+    "approle",
+    "aws",
+    "cert",
+    "github",
+    "jwt",
+    "kubernetes",
+    "ldap",
+    "radius",
+    "token",
+    "token_file",
+    "userpass",
+]

@@ -1,0 +1,124 @@
+"""The interface of a login method, and the credentials that methods read from files."""
+
+import os
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, Protocol
+
+from strongroom_client.auth.requests import LoginRequest
+from strongroom_client.decoding import decode_document
+from strongroom_client.errors import CredentialsUnavailable, RequestRejected, ResponseInvalid, SettingsInvalid
+from strongroom_client.response import ResponseEnvelope
+
+if TYPE_CHECKING:  # the CLI imports this package, and must not import asyncio
+    from strongroom_client.session import Session
+
+FILE_BYTES_MAX: Final = 1 << 20
+"""Far above the size of any JWT; protects against a path that names the wrong file."""
+
+FilePath = str | os.PathLike[str]
+
+
+class LoginMethod(Protocol):
+    """Obtains a token. Files are read again for each login, so credentials can be rotated."""
+
+    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+        """Log in and return the response, which has `auth`, or `wrap_info` with `wrap_ttl`. Raises ClientError."""
+
+
+class RequestLogin:
+    """A login method that sends one request, which `build` creates from the current credentials."""
+
+    def __init__(self, build: Callable[[], LoginRequest]) -> None:
+        self._build = build
+
+    async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
+        """Send the login request."""
+        return await send_login(session, self._build(), wrap_ttl)
+
+
+async def send_login(session: "Session", request: LoginRequest, wrap_ttl: str) -> ResponseEnvelope:
+    """Send a login. It counts as idempotent, because repeating it at worst leaves an unused token that expires."""
+    response = await session.request("PUT", request.path, request.body, token="", wrap_ttl=wrap_ttl, idempotent=True)
+    envelope = response.envelope()
+    if envelope is not None and (envelope.wrap_info if wrap_ttl else (envelope.auth or {}).get("client_token")):
+        return envelope
+    if envelope is not None and (envelope.auth or {}).get("mfa_requirement"):
+        raise CredentialsUnavailable(f"the login at {request.path} requires MFA, which needs an interactive client")
+    raise ResponseInvalid(f"the response from {request.path} contains no token")
+
+
+def is_denied_by_policy(error: RequestRejected) -> bool:
+    """Return whether a 403 comes from the policies of a valid token, rather than from an invalid token.
+
+    Vault adds "invalid token" to the message. OpenBao and older versions of Vault send a bare "permission denied" for
+    an invalid token, and a list of errors for a policy.
+    """
+    message = "".join(error.errors)
+    return error.status == 403 and "error occurred" in message and "invalid token" not in message
+
+
+class Credential:
+    """A credential that is either a value or the contents of a file.
+
+    `remove_option` names the setting that asks to remove the file after reading it. The last value is then kept for
+    later logins, until a new file appears.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        value: str = "",
+        path: FilePath = "",
+        *,
+        is_optional: bool = False,
+        keep_spaces: bool = False,
+        remove_option: str = "",
+        follow_symlinks: bool = False,
+    ) -> None:
+        if value and path:
+            raise SettingsInvalid(f"set either the {name} or its file, not both")
+        if not (value or path or is_optional):
+            raise SettingsInvalid(f"the {name} or its file is required")
+        self.path = os.fspath(path)
+        self._name, self._value = name, value
+        self._keep_spaces, self._remove_option, self._follow_symlinks = keep_spaces, remove_option, follow_symlinks
+
+    def read(self) -> str:
+        """Return the current value; the previous one if the file is gone or empty. Raises CredentialsUnavailable."""
+        if not self.path:
+            return self._value
+        try:
+            value = self._read_file()
+        except (OSError, ValueError) as error:
+            if self._value:
+                return self._value
+            reason = (error.strerror or "").lower() if isinstance(error, OSError) else str(error)
+            if self._remove_option and isinstance(error, FileNotFoundError):
+                reason += f"; an earlier run may have removed it, because {self._remove_option} is true"
+            raise CredentialsUnavailable(f"cannot read the {self._name} from {self.path}: {reason}") from None
+        self._value = value
+        if self._remove_option:
+            self._remove_file()
+        return value
+
+    def _read_file(self) -> str:
+        with open(self.path, "rb") as file:  # noqa: PTH123  -- pathlib costs 5 ms at each start of the CLI
+            content = file.read(FILE_BYTES_MAX + 1)
+        if len(content) > FILE_BYTES_MAX:
+            raise ValueError(f"the file is longer than {FILE_BYTES_MAX} bytes")
+        try:
+            text = decode_document(content, "the file")
+        except ValueError:
+            raise ValueError("the file is not text in UTF-8") from None  # the original message quotes a byte
+        value = text.rstrip("\r\n") if self._keep_spaces else text.strip()
+        if not value:
+            raise ValueError("the file is empty")
+        return value
+
+    def _remove_file(self) -> None:
+        try:
+            os.unlink(os.path.realpath(self.path) if self._follow_symlinks else self.path)  # noqa: PTH108
+        except OSError as error:  # a read-only volume must not prevent the login
+            import logging  # noqa: PLC0415  -- slow to import for the CLI
+
+            logging.getLogger("strongroom_client").warning("cannot remove %s: %s", self.path, error.strerror)

@@ -1,0 +1,28 @@
+"""Exponential backoff with jitter. Does no I/O."""
+
+from typing import Final, NamedTuple
+
+_DOUBLINGS_MAX: Final = 40
+"""Keeps the factor finite; a millisecond doubled this often exceeds any cap."""
+
+
+class Backoff(NamedTuple):
+    """A delay that doubles up to a cap, reduced by a random fraction of at most `jitter`.
+
+    With the defaults, clients retry every 15 to 30 s during a long outage, so 10,000 of them return at fewer than 700
+    requests per second.
+    """
+
+    initial_seconds: float = 0.25
+    max_seconds: float = 30.0
+    jitter: float = 0.5
+
+    def compute_delay(self, failures: int, random: float) -> float:
+        """Return the delay in seconds after `failures` consecutive failures, from 1. `random` is in [0, 1)."""
+        factor = 1 << min(max(failures - 1, 0), _DOUBLINGS_MAX)
+        return min(self.initial_seconds * factor, self.max_seconds) * (1 - self.jitter * random)
+
+
+REQUEST_BACKOFF: Final = Backoff()
+LOGIN_BACKOFF: Final = Backoff(1.0, 300.0, 0.25)
+"""The defaults of `min_backoff` and `max_backoff` in Vault's auto-auth."""

@@ -1,0 +1,273 @@
+"""The async client for applications: read, write, lease and watch secrets."""
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, Self
+
+from strongroom_client.auth.method import LoginMethod
+from strongroom_client.auth.methods import token
+from strongroom_client.backoff import REQUEST_BACKOFF
+from strongroom_client.clock import Clock
+from strongroom_client.environment import variable
+from strongroom_client.errors import (
+    ContentInvalid,
+    NotFound,
+    OutcomeUnknown,
+    RequestFailed,
+    RequestRejected,
+    SettingsInvalid,
+)
+from strongroom_client.json_text import read_json
+from strongroom_client.lease import Lease, hold_lease
+from strongroom_client.request import encode_json
+from strongroom_client.response import Response, parse_envelope
+from strongroom_client.secret import Secret
+from strongroom_client.session import Session
+from strongroom_client.settings import Settings, settings_from_environment
+from strongroom_client.token_renewer import TokenRenewer, log_error
+from strongroom_client.watcher import POLL_SECONDS_DEFAULT, Watcher
+
+RETRIES_DEFAULT: Final = 6
+"""The delays add up to between 8 and 16 seconds, which outlasts a failover."""
+
+Keys = list[str]
+
+
+class Client(Session):
+    """A client for Strongroom, Vault or OpenBao. Use it with `async with`, which logs in and starts the renewals.
+
+    `address` is one address, several nodes of a cluster, or complete Settings. Without Settings, whatever is not
+    passed comes from Vault's environment variables, including `VAULT_TOKEN` if there is no `login`. `poll_seconds` is
+    the interval of `watch` where the server cannot report changes.
+    """
+
+    def __init__(
+        self,
+        address: str | Sequence[str] | Settings = "",
+        *,
+        login: LoginMethod | None = None,
+        namespace: str = "",
+        ca_cert: str | os.PathLike[str] = "",
+        client_cert: str | os.PathLike[str] = "",
+        client_key: str | os.PathLike[str] = "",
+        timeout_seconds: float | None = None,
+        retries: int | None = None,
+        poll_seconds: float = POLL_SECONDS_DEFAULT,
+        clock: Clock | None = None,
+    ) -> None:
+        if isinstance(address, Settings):
+            settings, addresses = address, []
+        else:
+            settings = _read_environment()
+            addresses = [name for name in ([address] if isinstance(address, str) else address) if name]
+            if login is None and (value := variable(os.environ, "TOKEN")):
+                login = token(value)
+        if poll_seconds <= 0 or (timeout_seconds is not None and timeout_seconds <= 0):
+            raise SettingsInvalid("poll_seconds and timeout_seconds must be positive")
+        settings = settings._replace(
+            address=addresses[0] if addresses else settings.address,
+            namespace=namespace or settings.namespace,
+            ca_cert=os.fspath(ca_cert) or settings.ca_cert,
+            client_cert=os.fspath(client_cert) or settings.client_cert,
+            client_key=os.fspath(client_key) or settings.client_key,
+            timeout_seconds=timeout_seconds or settings.timeout_seconds,
+            retries_max=settings.retries_max if retries is None else retries,
+        )
+        super().__init__(settings, clock=clock, addresses=addresses)
+        self._renewer = None if login is None else TokenRenewer(self, login)
+        self._poll_seconds = poll_seconds
+        self._watcher: Watcher | None = None
+        self._tasks: list[asyncio.Task[None]] = []
+        if self._renewer is not None:
+            self.tokens = _ClosedTokens()
+
+    async def __aenter__(self) -> Self:
+        """Log in, and start renewing the token. Raises ClientError if the login fails."""
+        if self._tasks:
+            raise RuntimeError("the client is already open")
+        if self._renewer is not None:
+            try:
+                await self._renewer.log_in()
+            except BaseException:
+                await self.close()
+                raise
+            self.tokens = self._renewer
+            self._tasks.append(asyncio.create_task(self._renewer.run()))
+        self._watcher = Watcher(self, poll_seconds=self._poll_seconds)
+        self._tasks.append(asyncio.create_task(self._watcher.run()))
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        """Close the client."""
+        await self.close()
+
+    async def close(self) -> None:
+        """Stop the renewals and watches, and close the connections. The token is not revoked."""
+        tasks, self._tasks, self._watcher = self._tasks, [], None
+        for task in tasks:
+            task.cancel()
+        results = await asyncio.gather(*tasks, return_exceptions=True)
+        if self._renewer is not None:
+            self.tokens = _ClosedTokens()
+        await super().close()
+        for result in results:
+            if isinstance(result, Exception):
+                raise result
+
+    async def read(self, path: str, *, version: int | None = None) -> Secret:
+        """Read a secret. On KV version 2, `secret/app` means `secret/data/app`. Raises NotFound or RequestRejected."""
+        cached_mount = self.mounts.get_cached(path)
+        try:
+            return await self._read(path, version)
+        except NotFound:
+            self.mounts.invalidate(path)
+            if cached_mount is None or await self.mounts.resolve(path) == cached_mount:
+                raise
+        return await self._read(path, version)  # the mount was upgraded or replaced
+
+    async def write(self, path: str, values: Mapping[str, Any] | None = None, *, cas: int | None = None) -> Secret:
+        """Write a secret, or send `values` to any other path. Return the response, with the new `version` on KV v2.
+
+        With `cas`, the write succeeds only if that is the current version (0 for a new secret), and an uncertain
+        result is resolved by reading. Raises RequestRejected if nothing was written, or OutcomeUnknown.
+        """
+        mount = await self.mounts.resolve(path)
+        api_path, data = mount.to_data_path(path), dict(values or {})
+        if not mount.is_versioned(api_path):
+            if cas is not None:
+                raise ContentInvalid(f"cas needs a readable KV version 2 mount, and {path} is not on one")
+            return _parse_secret(path, await self.request("PUT", api_path, data))
+        if cas is not None:
+            return await self._compare_and_set(path, api_path, data, cas)
+        return _parse_version(path, await self.request("PUT", api_path, {"data": data}))
+
+    async def list(self, path: str) -> Keys:
+        """Return the names below a path, or an empty list. A name that ends in a slash has further names below it."""
+        api_path = (await self.mounts.resolve(path)).to_list_path(path)
+        try:
+            response = await self.request("GET", api_path, query={"list": "true"})
+        except NotFound as error:
+            if error.errors:  # the path cannot be listed at all
+                raise
+            return []
+        return [str(key) for key in response.data().get("keys") or ()]
+
+    async def delete(self, path: str) -> None:
+        """Delete a secret; on KV version 2, its latest version. Raises RequestRejected or OutcomeUnknown."""
+        await self.request("DELETE", (await self.mounts.resolve(path)).to_data_path(path))
+
+    def lease(
+        self, path: str, parameters: Mapping[str, Any] | None = None
+    ) -> contextlib.AbstractAsyncContextManager[Lease]:
+        """Hold a dynamic secret for an `async with` block. With `parameters`, it is requested by a write."""
+        fetch = partial(self.read, path) if parameters is None else partial(self.write, path, parameters)
+        return hold_lease(self, self._get_watcher(), fetch)
+
+    async def watch(self, path: str) -> AsyncGenerator[Secret, None]:
+        """Yield a secret now and after each change. Several changes in quick succession may arrive as one.
+
+        The first read raises like `read`. Later failures are logged and retried, so the iteration survives an outage,
+        a deleted secret and a temporary loss of access.
+        """
+        watcher, previous = self._get_watcher(), None
+        while True:
+            api_path = (await self.mounts.resolve(path)).to_data_path(path)
+            with watcher.watch_path(api_path) as subscription:
+                while (mount := self.mounts.get_cached(path)) is None or mount.to_data_path(path) == api_path:
+                    await subscription.wait()
+                    secret = await (self.read(path) if previous is None else self._read_with_backoff(path))
+                    if secret is not None and _has_changed(previous, secret):
+                        previous = secret
+                        yield secret
+
+    def _get_watcher(self) -> Watcher:
+        if self._watcher is None:
+            raise RuntimeError(_NOT_OPEN)
+        return self._watcher
+
+    async def _read(self, path: str, version: int | None) -> Secret:
+        mount = await self.mounts.resolve(path)
+        api_path = mount.to_data_path(path)
+        if version is not None and mount.path and not mount.is_versioned(api_path):
+            raise ContentInvalid(f"versions need a KV version 2 mount, and {path} is not on one")
+        response = await self.request("GET", api_path, query=None if version is None else {"version": str(version)})
+        return _parse_secret(path, response, is_versioned=mount.is_versioned(api_path))
+
+    async def _read_with_backoff(self, path: str) -> Secret | None:
+        """Read a secret, retrying for as long as an outage lasts. Return None if it is deleted or forbidden."""
+        failures = 0
+        while True:
+            try:
+                return await self.read(path)
+            except RequestFailed as error:
+                log_error("read of a watched secret", error)
+                if not error.is_transient:
+                    return None
+            failures += 1
+            await self.clock.sleep(REQUEST_BACKOFF.compute_delay(failures, self.clock.random()))
+
+    async def _compare_and_set(self, path: str, api_path: str, data: dict[str, Any], cas: int) -> Secret:
+        """Write with `cas`. Repeating the write is safe, because at most one attempt can match the version."""
+        body = {"data": data, "options": {"cas": cas}}
+        try:
+            return _parse_version(path, await self.request("PUT", api_path, body))
+        except OutcomeUnknown as error:
+            unknown = error
+        try:
+            return _parse_version(path, await self.request("PUT", api_path, body, idempotent=True))
+        except RequestRejected as error:
+            if not any("check-and-set" in message for message in error.errors):
+                raise unknown from None
+            conflict = error
+        try:
+            winner = await self._read(path, cas + 1)
+        except RequestRejected:
+            raise unknown from None
+        if dict(winner) != read_json(encode_json(data)):
+            raise conflict
+        return Secret(path, parse_envelope({}), winner.metadata, winner.metadata)
+
+
+_NOT_OPEN: Final = "the client is not open; use it in `async with`"
+
+
+class _ClosedTokens:
+    """Stands in for the TokenRenewer while it is not running, so that a request fails instead of waiting forever."""
+
+    async def get_token(self) -> str:
+        raise RuntimeError(_NOT_OPEN)
+
+    async def check_token(self, token: str) -> bool:  # noqa: ARG002  -- TokenSource's signature
+        return True
+
+    def subscribe(self, callback: object) -> Any:  # noqa: ARG002
+        raise RuntimeError(_NOT_OPEN)
+
+
+def _read_environment() -> Settings:
+    settings = settings_from_environment(os.environ)
+    return settings if variable(os.environ, "MAX_RETRIES") else settings._replace(retries_max=RETRIES_DEFAULT)
+
+
+def _parse_secret(path: str, response: Response, *, is_versioned: bool = False) -> Secret:
+    envelope = parse_envelope(response.json())
+    data = envelope.data or envelope.auth or {}
+    if is_versioned:
+        return Secret(path, envelope, data.get("data"), data.get("metadata"))
+    return Secret(path, envelope, data)
+
+
+def _parse_version(path: str, response: Response) -> Secret:
+    envelope = parse_envelope(response.json())
+    return Secret(path, envelope, envelope.data, envelope.data)
+
+
+def _has_changed(previous: Secret | None, secret: Secret) -> bool:
+    """Compare versions and values, ignoring the countdown that rotated credentials include."""
+    if previous is None or previous.version != secret.version:
+        return True
+    countdown = {"ttl": None} if "last_vault_rotation" in secret else {}
+    return {**previous, **countdown} != {**secret, **countdown}

@@ -1,0 +1,44 @@
+"""When to renew or replace a token or lease. Does no I/O."""
+
+import math
+from typing import Final, NamedTuple
+
+RENEW_FRACTION: Final = 2 / 3
+REPLACE_FRACTION_DEFAULT: Final = 0.9
+"""The default of `lease_renewal_threshold` in Vault's agent."""
+
+_REPLACE_JITTER: Final = 0.05
+_RENEW_JITTER: Final = 0.05
+"""Keeps clients that started together from renewing together."""
+
+_ROUNDING_SECONDS: Final = 1
+"""Servers round a TTL down to whole seconds, so a difference this small does not mean that it was capped."""
+
+
+class Lifetime(NamedTuple):
+    """A TTL and when it was granted, on the monotonic clock. A TTL of 0 never expires."""
+
+    granted_at: float
+    ttl_seconds: float
+    is_renewable: bool
+
+    @property
+    def expires_at(self) -> float:
+        """The time of expiry, or infinity."""
+        return self.granted_at + self.ttl_seconds if self.ttl_seconds > 0 else math.inf
+
+    def compute_due_time(self, random: float, threshold: float = REPLACE_FRACTION_DEFAULT) -> float:
+        """Return when to act: renew by two thirds of the TTL, or else replace at `threshold` ± 0.05 of it."""
+        if self.ttl_seconds <= 0:
+            return math.inf
+        if self.is_renewable:
+            fraction = RENEW_FRACTION - _RENEW_JITTER * random
+        else:
+            fraction = min(max(threshold + _REPLACE_JITTER * (2 * random - 1), _REPLACE_JITTER), 0.99)
+        return self.granted_at + self.ttl_seconds * fraction
+
+    def is_capped(self, renewed: "Lifetime") -> bool:
+        """Return whether a renewal was shortened, which means that the maximum TTL is near."""
+        if renewed.ttl_seconds <= 0 or renewed.ttl_seconds < self.ttl_seconds - _ROUNDING_SECONDS:
+            return True
+        return renewed.ttl_seconds < self.ttl_seconds and renewed.ttl_seconds <= 2 * _ROUNDING_SECONDS

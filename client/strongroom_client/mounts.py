@@ -1,0 +1,94 @@
+"""Detection of a path's mount, and the API paths of KV version 2."""
+
+import asyncio
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from strongroom_client.errors import RequestRejected
+
+if TYPE_CHECKING:
+    from strongroom_client.session import Session
+
+CACHE_SECONDS: Final = 300.0
+"""Bounds how long an upgrade from KV version 1 goes unnoticed by a caller that never calls `invalidate`."""
+
+_KV2_PREFIXES: Final = ("data/", "metadata/", "subkeys/")
+
+
+class Mount(NamedTuple):
+    """A secrets engine's mount. `path` ends in a slash; it and `type` are empty if the server did not reveal them."""
+
+    path: str = ""
+    type: str = ""
+    is_kv2: bool = False
+
+    def to_data_path(self, path: str) -> str:
+        """Return the API path of a secret: on KV version 2, `secret/app` becomes `secret/data/app`.
+
+        As in Vault's templates, a path that already has `data/`, `metadata/` or `subkeys/` is left unchanged.
+        """
+        path = path.strip("/")
+        name = path[len(self.path) :]
+        if not self.is_kv2 or name.startswith(_KV2_PREFIXES):
+            return path
+        return f"{self.path}data/{name}".rstrip("/")
+
+    def to_list_path(self, path: str) -> str:
+        """Return the API path of a listing, with a trailing slash: `secret/team` becomes `secret/metadata/team/`."""
+        path = path.strip("/") + "/"
+        name = path[len(self.path) :]
+        return f"{self.path}metadata/{name}" if self.is_kv2 and not name.startswith("metadata/") else path
+
+    def is_versioned(self, api_path: str) -> bool:
+        """Return whether an API path holds a versioned secret, whose values are nested below `data`."""
+        return self.is_kv2 and api_path.startswith(f"{self.path}data/")
+
+
+class MountCache:
+    """The mounts that a client has used."""
+
+    def __init__(self, session: "Session") -> None:
+        self._session = session
+        self._mounts: dict[str, tuple[Mount, float]] = {}
+        self._lock = asyncio.Lock()
+
+    async def resolve(self, path: str) -> Mount:
+        """Return the mount of a path. Raises RequestRejected if the server is unavailable.
+
+        If the token has no access to the mount, or it does not exist, return an empty Mount. The request to the path
+        itself then reports the error.
+        """
+        path = path.strip("/")
+        if (mount := self.get_cached(path)) is not None:
+            return mount
+        async with self._lock:  # concurrent reads of one mount share one lookup
+            return self.get_cached(path) or await self._fetch(path)
+
+    def get_cached(self, path: str) -> Mount | None:
+        """Return the mount of a path if it is cached."""
+        now, prefix = self._session.clock.monotonic(), path.strip("/") + "/"
+        for mount, expires_at in self._mounts.values():
+            if prefix.startswith(mount.path) and now < expires_at:
+                return mount
+        return None
+
+    def invalidate(self, path: str) -> None:
+        """Evict the mount of a path, after a response suggests that it was replaced or upgraded."""
+        if (mount := self.get_cached(path)) is not None:
+            del self._mounts[mount.path]
+
+    async def _fetch(self, path: str) -> Mount:
+        try:
+            data = (await self._session.request("GET", f"sys/internal/ui/mounts/{path}")).data()
+        except RequestRejected as error:
+            if error.is_transient:
+                raise
+            return Mount()
+        name, options = str(data.get("path") or ""), data.get("options")
+        start = f"/{path}/".find(f"/{name}")  # after the namespace, if the path starts with one
+        if not name or start < 0:
+            return Mount()
+        kind = str(data.get("type") or "")
+        is_kv2 = kind in {"kv", "generic"} and isinstance(options, dict) and str(options.get("version")) == "2"
+        mount = Mount(path[:start] + name, kind, is_kv2)
+        self._mounts[mount.path] = (mount, self._session.clock.monotonic() + CACHE_SECONDS)
+        return mount

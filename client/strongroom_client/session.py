@@ -1,0 +1,235 @@
+"""Requests to a server or cluster, with redirects, failover between addresses, and retries that are safe."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from typing import Any, Final, Protocol
+
+from strongroom_client.backoff import REQUEST_BACKOFF
+from strongroom_client.clock import Clock, SystemClock
+from strongroom_client.endpoint import Endpoint, check_token, follow_redirect
+from strongroom_client.errors import (
+    ConnectionFailed,
+    ContentInvalid,
+    NotFound,
+    OutcomeUnknown,
+    RequestFailed,
+    RequestRejected,
+)
+from strongroom_client.mounts import MountCache
+from strongroom_client.request import Query, Request, encode_json
+from strongroom_client.response import REDIRECTS, Response, extract_errors
+from strongroom_client.retry import Outcome, classify_response, parse_retry_after
+from strongroom_client.settings import Settings
+from strongroom_client.transport import HeaderPairs, ResponseStream, Transport
+
+CONNECTIONS_DEFAULT: Final = 10
+"""Concurrent requests of one session; the default of `max_connections_per_host` in Vault's agent."""
+
+STALE_RETRY_SECONDS: Final = 0.05
+STALE_RETRIES_MAX: Final = 40
+"""A 412 means that a standby has not applied a write yet, which rarely takes longer than these two seconds."""
+
+MESSAGE_LENGTH_MAX: Final = 1000
+
+_READ_METHODS: Final = frozenset({"GET", "HEAD", "LIST"})
+
+
+class TokenSource(Protocol):
+    """Supplies a session's token. TokenRenewer implements it."""
+
+    async def get_token(self) -> str:
+        """Return the current token, waiting for a login if there is none. Raises ClientError if that login fails."""
+
+    async def check_token(self, token: str) -> bool:
+        """Return whether a token that got a 403 is still valid. If not, log in again."""
+
+    def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
+        """Call `callback` after each login. Return a function that unsubscribes."""
+
+
+class Session:
+    """The connections to a server, and the token to use. `addresses` lists several nodes of one cluster.
+
+    `settings.retries_max` is the default number of retries. `settings.wrap_ttl` does not apply, because a wrapped
+    response cannot be renewed or watched; pass `wrap_ttl` to `request` instead.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        tokens: TokenSource | None = None,
+        clock: Clock | None = None,
+        addresses: Sequence[str] = (),
+        connections_max: int = CONNECTIONS_DEFAULT,
+    ) -> None:
+        self.settings = settings
+        self.tokens = tokens
+        self.clock: Clock = clock or SystemClock()
+        self.mounts = MountCache(self)
+        self.transport = Transport(settings)
+        self._endpoints = [Endpoint(settings._replace(address=address)) for address in addresses or [settings.address]]
+        self._slots = asyncio.Semaphore(connections_max)
+        if any(endpoint.address.scheme == "https" for endpoint in self._endpoints):
+            self.transport.load_tls()  # report a bad file now, not at the first request
+
+    async def close(self) -> None:
+        """Close the idle connections."""
+        self.transport.close()
+        await asyncio.sleep(0)  # the event loop closes the sockets in its next iteration
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        query: Query | None = None,
+        token: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        wrap_ttl: str = "",
+        idempotent: bool | None = None,
+        retries: int | None = None,
+    ) -> Response:
+        """Send a request to a path below `/v1/`, with `body` as JSON, and return the successful response.
+
+        `token` replaces the session's token; an empty string sends none. An `idempotent` request, by default a read,
+        is retried after any transient failure. Other requests are retried only if they certainly had no effect. If
+        the session's token has become invalid, the request is repeated once after a new login.
+
+        Raises RequestRejected (or NotFound) if nothing changed, and OutcomeUnknown if something may have.
+        """
+        content = None if body is None else encode_json(body)
+        is_idempotent = method in _READ_METHODS if idempotent is None else idempotent
+        retries = self.settings.retries_max if retries is None else retries
+
+        async def send(token: str) -> Response:
+            check_token(token)
+
+            def build(endpoint: Endpoint) -> Request:
+                request = endpoint.build_request(method, path, content, query, token, wrap_ttl)
+                request.headers.update(headers or {})
+                return request
+
+            return await self._send_with_retries(build, retries, is_idempotent=is_idempotent)
+
+        if token is not None or self.tokens is None:
+            return await send(token or "")
+        token = await self.tokens.get_token()
+        try:
+            return await send(token)
+        except RequestRejected as error:
+            if error.status != 403 or await self.tokens.check_token(token):
+                raise
+        return await send(await self.tokens.get_token())
+
+    async def forward(self, method: str, target: str, headers: HeaderPairs, body: bytes = b"") -> Response:
+        """Send a request once, as it is, and return the response whatever its status. Raises ConnectionFailed.
+
+        `target` is the encoded path and query, such as `/v1/secret/a?version=1`. No token or namespace is added. Only
+        the headers that describe the connection are replaced.
+        """
+        async with self.forward_stream(method, target, headers, body) as stream:
+            return await stream.read()
+
+    def forward_stream(
+        self, method: str, target: str, headers: HeaderPairs, body: bytes = b""
+    ) -> contextlib.AbstractAsyncContextManager[ResponseStream]:
+        """Send a request like `forward`, and yield the response as soon as its head has arrived."""
+        if not target.startswith("/"):  # appended to the address, anything else could name another host
+            raise ContentInvalid("the request's target must start with a slash; nothing was sent")
+        endpoint = self._endpoints[0]
+        request = Request(method, endpoint.base_url + target, target.partition("?")[0], {}, body)
+        return self._open(endpoint, request, headers, self.settings.timeout_seconds)
+
+    def open_long_poll(
+        self, path: str, body: Any, token: str, silence_seconds: float
+    ) -> contextlib.AbstractAsyncContextManager[ResponseStream]:
+        """Send a POST once and yield its response, which may take any time but never be silent for longer."""
+        check_token(token)
+        endpoint = self._endpoints[0]
+        request = endpoint.build_request("POST", path, encode_json(body), None, token, "")
+        return self._open(endpoint, request, list(request.headers.items()), silence_seconds)
+
+    async def _send_with_retries(
+        self, build: Callable[[Endpoint], Request], retries: int, *, is_idempotent: bool
+    ) -> Response:
+        failures = stale_retries = 0
+        error: RequestFailed
+        while True:
+            endpoint = self._endpoints[0]
+            request = build(endpoint)
+            try:
+                response = await self._send(endpoint, request)
+            except ConnectionFailed as failure:
+                is_unknown = failure.was_sent and not is_idempotent
+                error = (OutcomeUnknown if is_unknown else RequestRejected)(str(failure))
+                may_retry = failure.is_retryable
+            else:
+                outcome = classify_response(response)
+                if outcome is Outcome.SUCCESS:
+                    return response
+                if response.status == 412 and stale_retries < STALE_RETRIES_MAX:
+                    stale_retries += 1
+                    await self.clock.sleep(STALE_RETRY_SECONDS)
+                    continue
+                is_unknown = outcome is Outcome.UNKNOWN and not is_idempotent
+                error = build_error(request.method, request.path, response, is_unknown=is_unknown)
+                may_retry = outcome is not Outcome.REJECTED
+            failures += 1
+            if is_unknown or not may_retry or failures > retries:
+                raise error
+            delay = REQUEST_BACKOFF.compute_delay(failures, self.clock.random())
+            await self.clock.sleep(max(delay, error.retry_after_seconds or 0))
+
+    async def _send(self, endpoint: Endpoint, request: Request) -> Response:
+        headers = list(request.headers.items())
+        async with self._slots, self._open(endpoint, request, headers, self.settings.timeout_seconds) as stream:
+            return await stream.read()
+
+    @contextlib.asynccontextmanager
+    async def _open(
+        self, endpoint: Endpoint, request: Request, headers: HeaderPairs, timeout_seconds: float
+    ) -> AsyncIterator[ResponseStream]:
+        """Send a request and follow one redirect. After a failure of the node, later requests use the next address."""
+        may_follow = not self.settings.disable_redirects
+        has_authorization = any(name.lower() == "authorization" for name, _ in headers)
+        try:
+            while True:
+                target = endpoint.locate(request)
+                pairs = headers if has_authorization else [*headers, *endpoint.authorize(target).items()]
+                async with self.transport.open(request, target, pairs, timeout_seconds) as stream:
+                    location = next((value for name, value in stream.header_pairs if name.lower() == "location"), "")
+                    is_redirect = may_follow and stream.status in REDIRECTS
+                    if not is_redirect or (redirected := follow_redirect(request, location)) is None:
+                        if stream.status in {502, 503, 504}:
+                            self._fail_over(endpoint)
+                        yield stream
+                        return
+                    await stream.read()
+                request, may_follow = redirected, False
+        except ConnectionFailed:
+            self._fail_over(endpoint)
+            raise
+
+    def _fail_over(self, endpoint: Endpoint) -> None:
+        if self._endpoints[0] is endpoint:  # concurrent failures of one node must not skip the next
+            self._endpoints.append(self._endpoints.pop(0))
+
+
+def build_error(method: str, path: str, response: Response, *, is_unknown: bool = False) -> RequestFailed:
+    """Create the error for a response, with a message of one line.
+
+    A body that is not Vault's JSON is left out, because an intermediary may have copied the request into it.
+    """
+    errors, is_raw = extract_errors(response)
+    errors = [] if is_raw else errors
+    reason = " ".join("; ".join(errors).split())[:MESSAGE_LENGTH_MAX]
+    kind = OutcomeUnknown if is_unknown else NotFound if response.status == 404 else RequestRejected
+    return kind(
+        f"{method} {path}: status {response.status}" + (f": {reason}" if reason else ""),
+        status=response.status,
+        errors=errors,
+        retry_after_seconds=parse_retry_after(response),
+    )

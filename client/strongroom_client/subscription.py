@@ -1,0 +1,116 @@
+"""One consumer's view of a watched path or lease."""
+
+import asyncio
+import enum
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final, Self
+
+from strongroom_client.clock import Clock, wait_for_event
+
+_POLL_FRACTION_MIN: Final = 0.85
+_POLL_FRACTION_RANGE: Final = 0.1
+
+
+class WatchState(enum.Enum):
+    """How changes of a path or lease are noticed."""
+
+    PENDING = enum.auto()
+    """The first index has not arrived yet."""
+    WATCHED = enum.auto()
+    POLLED = enum.auto()
+    """The watch is unavailable, at least for now."""
+    DENIED = enum.auto()
+    """The token may not read the path. It is polled, and offered to the watch again with backoff."""
+
+
+@dataclass(eq=False, slots=True)
+class WatchEntry:
+    """A watched path or lease, shared by all its subscriptions."""
+
+    name: str
+    is_lease: bool
+    state: WatchState = WatchState.PENDING
+    index: int | None = None
+    is_open: bool = False
+    """Whether the server is waiting on `index` right now."""
+    excluded_until: float = -math.inf
+    denials: int = 0
+    subscriptions: list["Subscription"] = field(default_factory=list)
+
+    def notify(self) -> None:
+        """Tell every subscription to read the path again, or that the lease was revoked."""
+        for subscription in list(self.subscriptions):
+            subscription.notify()
+
+    def set_index(self, index: int) -> None:
+        """Record a new index. A lease's index also changes when it is renewed, which is no news."""
+        self.index, self.state, self.denials = index, WatchState.WATCHED, 0
+        if not self.is_lease or index == 0:
+            self.notify()
+
+    def fall_back(self, state: WatchState = WatchState.POLLED) -> None:
+        """Start polling. Subscriptions read now if they were waiting for the first index, or have lost access."""
+        previous, self.state = self.state, state
+        is_newly_denied = state is WatchState.DENIED and previous is not WatchState.DENIED
+        if not self.is_lease and (previous is WatchState.PENDING or is_newly_denied):
+            self.notify()
+
+
+class Subscription:
+    """Says when to read a path. Call `wait` before the first read too, so that no change can be missed.
+
+    For a lease, `wait` returns only after it was revoked or has expired.
+    """
+
+    def __init__(
+        self,
+        entry: WatchEntry,
+        clock: Clock,
+        poll_seconds: float,
+        on_change: Callable[[], None] | None,
+        on_close: Callable[[], None],
+    ) -> None:
+        self._entry, self._clock, self._poll_seconds = entry, clock, poll_seconds
+        self._on_change, self._on_close = on_change, on_close
+        self._changed = asyncio.Event()
+
+    @property
+    def is_watched(self) -> bool:
+        """Whether changes arrive through the watch, rather than by polling."""
+        return self._entry.state is WatchState.WATCHED
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the server is waiting for a change right now. A cache may serve the path only while this is true."""
+        return self._entry.is_open
+
+    async def wait(self) -> None:
+        """Wait until the path should be read: at first, after a change, or when a poll is due."""
+        while True:
+            fraction = _POLL_FRACTION_MIN + _POLL_FRACTION_RANGE * self._clock.random()
+            seconds = math.inf if self._entry.is_lease else self._poll_seconds * fraction
+            if await wait_for_event(self._clock, self._changed, seconds) or not self.is_watched:
+                self._changed.clear()
+                return
+
+    def notify(self) -> None:
+        """Wake `wait`, and call `on_change`."""
+        self._changed.set()
+        if self._on_change is not None:
+            self._on_change()
+
+    def close(self) -> None:
+        """Stop watching."""
+        if self in self._entry.subscriptions:
+            self._entry.subscriptions.remove(self)
+            self._on_close()
+
+    def __enter__(self) -> Self:
+        """Return the subscription, which is closed on exit."""
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Stop watching."""
+        self.close()

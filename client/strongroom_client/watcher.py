@@ -1,0 +1,245 @@
+"""Waits on `sys/watch` for changes of paths and leases, and falls back to polling where the server has no watch."""
+
+import asyncio
+import math
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from strongroom_client.backoff import REQUEST_BACKOFF
+from strongroom_client.clock import wait_for_event
+from strongroom_client.errors import ClientError, RequestFailed, RequestRejected, ResponseInvalid
+from strongroom_client.response import Body
+from strongroom_client.session import Session, build_error
+from strongroom_client.subscription import Subscription, WatchEntry, WatchState
+from strongroom_client.token_renewer import ErrorHandler, log_error
+
+WATCH_PATH: Final = "sys/watch"
+POLL_SECONDS_DEFAULT: Final = 300.0
+"""The default of `static_secret_render_interval` in Vault's agent."""
+
+BATCH_ENTRIES_MAX: Final = 256
+"""The server's limit for one watch."""
+
+WAIT_SECONDS: Final = 600
+SILENCE_SECONDS_MAX: Final = 40.0
+"""The server sends a space every 15 s, so this much silence means that the connection is dead."""
+
+STABLE_SECONDS: Final = 5.0
+"""A watch that lasted this long resets the backoff."""
+
+_DENIED: Final = "permission denied"
+
+
+class Watcher:
+    """The watches of one token: the session's, or `token`. The owner runs `run` as a task.
+
+    A path is polled at 0.85 to 0.95 of `poll_seconds` whenever it is not watched: against Vault and OpenBao, during an
+    outage, if the server cannot watch it, or if `enabled` is false.
+    """
+
+    def __init__(
+        self,
+        session: Session,
+        *,
+        poll_seconds: float = POLL_SECONDS_DEFAULT,
+        enabled: bool = True,
+        token: str | None = None,
+        on_error: ErrorHandler = log_error,
+    ) -> None:
+        self._poll_seconds, self._enabled, self._clock = poll_seconds, enabled, session.clock
+        self._tokens = session.tokens if token is None else None
+        self._create_batch = partial(_Batch, session, token, on_error)
+        self._batches: list[_Batch] = []
+        self._batch_added = asyncio.Event()
+
+    def watch_path(self, path: str, *, on_change: Callable[[], None] | None = None) -> Subscription:
+        """Subscribe to an API path, such as `secret/data/app`. A path that ends in a slash stands for its listing."""
+        return self._subscribe(path.lstrip("/"), on_change, is_lease=False)
+
+    def watch_lease(self, lease_id: str, *, on_change: Callable[[], None] | None = None) -> Subscription:
+        """Subscribe to the revocation of one of the token's own leases."""
+        return self._subscribe(lease_id, on_change, is_lease=True)
+
+    async def run(self) -> None:
+        """Keep the watches open until cancelled."""
+        unsubscribe = None if self._tokens is None else self._tokens.subscribe(self._handle_login)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                started = 0
+                while True:
+                    for batch in self._batches[started:]:
+                        tasks.create_task(batch.run())
+                    started = len(self._batches)
+                    self._batch_added.clear()
+                    await self._batch_added.wait()
+        finally:
+            if unsubscribe is not None:
+                unsubscribe()
+
+    def _handle_login(self) -> None:
+        for batch in self._batches:
+            batch.reset()
+
+    def _subscribe(self, name: str, on_change: Callable[[], None] | None, *, is_lease: bool) -> Subscription:
+        batch = self._select_batch(name, is_lease=is_lease)
+        if (entry := batch.entries.get(name)) is None:
+            entry = batch.entries[name] = WatchEntry(name, is_lease)
+            batch.add(entry)
+        subscription = Subscription(entry, self._clock, self._poll_seconds, on_change, partial(batch.release, entry))
+        entry.subscriptions.append(subscription)
+        if entry.index == 0 if is_lease else entry.state is not WatchState.PENDING:
+            subscription.notify()
+        return subscription
+
+    def _select_batch(self, name: str, *, is_lease: bool) -> "_Batch":
+        for batch in self._batches:
+            if name in batch.entries and batch.entries[name].is_lease == is_lease:
+                return batch
+        for batch in self._batches:
+            if len(batch.entries) < BATCH_ENTRIES_MAX and name not in batch.entries:
+                return batch
+        self._batches.append(self._create_batch(enabled=self._enabled))
+        self._batch_added.set()
+        return self._batches[-1]
+
+
+class _Batch:
+    """The entries that share one watch request."""
+
+    def __init__(self, session: Session, token: str | None, on_error: ErrorHandler, *, enabled: bool) -> None:
+        self.entries: dict[str, WatchEntry] = {}
+        self._session, self._clock, self._token, self._on_error = session, session.clock, token, on_error
+        self._enabled = enabled
+        self._outdated = asyncio.Event()
+        """Set when the request in flight no longer matches the entries or the token."""
+        self._paused_until = -math.inf if enabled else math.inf
+        self._failures = 0
+
+    def add(self, entry: WatchEntry) -> None:
+        if self._paused_until > self._clock.monotonic():
+            entry.fall_back()
+        else:
+            self._outdated.set()
+
+    def release(self, entry: WatchEntry) -> None:
+        if not entry.subscriptions:
+            del self.entries[entry.name]
+            if not self.entries:  # otherwise the next request simply leaves the entry out
+                self._outdated.set()
+
+    def reset(self) -> None:
+        """Offer every entry to the watch again, because a new token may have other permissions."""
+        if self._enabled:
+            self._paused_until, self._failures = -math.inf, 0
+            for entry in self.entries.values():
+                entry.excluded_until, entry.denials = -math.inf, 0
+            self._outdated.set()
+
+    async def run(self) -> None:
+        while True:
+            self._outdated.clear()
+            now = self._clock.monotonic()
+            if now < self._paused_until:
+                await wait_for_event(self._clock, self._outdated, self._paused_until - now)
+                continue
+            included = [entry for entry in self.entries.values() if entry.excluded_until <= now]
+            retry_at = min(
+                (entry.excluded_until for entry in self.entries.values() if entry.excluded_until > now),
+                default=math.inf,
+            )
+            async with asyncio.TaskGroup() as tasks:
+                watch = tasks.create_task(self._watch(included)) if included else None
+                await wait_for_event(self._clock, self._outdated, retry_at - now)
+                if watch is not None:
+                    watch.cancel()
+
+    async def _watch(self, entries: Sequence[WatchEntry]) -> None:
+        """Send one watch request and apply its result."""
+        started_at, tokens = self._clock.monotonic(), self._session.tokens if self._token is None else None
+        try:
+            token = (self._token or "") if tokens is None else await tokens.get_token()
+            try:
+                result = await self._send(entries, token)
+            except RequestRejected as error:
+                if error.status != 403 or tokens is None or await tokens.check_token(token):
+                    raise
+            else:
+                # Before the result is applied, because a revoked token explains all denials.
+                if _DENIED not in result["refused"].values() or tokens is None or await tokens.check_token(token):
+                    self._apply(entries, result, started_at)
+        except ClientError as error:
+            self._handle_failure(entries, error, started_at)
+        self._outdated.set()
+
+    async def _send(self, entries: Sequence[WatchEntry], token: str) -> Body:
+        body: Body = {"wait": WAIT_SECONDS}
+        for entry in entries:
+            body.setdefault("leases" if entry.is_lease else "paths", {})[entry.name] = entry.index
+        try:
+            async with self._session.open_long_poll(WATCH_PATH, body, token, SILENCE_SECONDS_MAX) as stream:
+                # A leading space means that the server has compared the indexes and is waiting.
+                first_chunk = await anext(stream, b"")
+                if stream.status == 200 and first_chunk.isspace():
+                    for entry in entries:
+                        entry.state, entry.is_open = WatchState.WATCHED, True
+                response = await stream.read()
+        finally:
+            for entry in entries:
+                entry.is_open = False
+        response = response._replace(body=first_chunk + response.body)
+        if response.status >= 300:
+            raise build_error("POST", WATCH_PATH, response)
+        result = response.data()
+        if not isinstance(result.get("changed"), dict) or not isinstance(result.get("refused"), dict):
+            raise ResponseInvalid("the response to a watch has an unexpected format")
+        return result
+
+    def _apply(self, entries: Sequence[WatchEntry], result: Body, started_at: float) -> None:
+        now, has_news = self._clock.monotonic(), False
+        for entry in entries:
+            index, reason = result["changed"].get(entry.name), result["refused"].get(entry.name)
+            if isinstance(index, int) and index != entry.index:
+                entry.set_index(index)
+            elif reason == _DENIED:
+                entry.index, entry.denials = None, entry.denials + 1
+                entry.excluded_until = now + REQUEST_BACKOFF.compute_delay(entry.denials, self._clock.random())
+                entry.fall_back(WatchState.DENIED)
+            elif reason is not None:
+                # Not forever: the path's mount may be moving, or the server may be upgraded.
+                was_watched, entry.index, entry.excluded_until = entry.index is not None, None, now + WAIT_SECONDS
+                entry.fall_back()
+                if was_watched and not entry.is_lease:
+                    entry.notify()
+            else:
+                continue
+            has_news = True
+        if has_news or (now - started_at >= STABLE_SECONDS and not result.get("ended")):
+            self._failures = 0
+        else:
+            self._back_off(started_at)
+
+    def _handle_failure(self, entries: Sequence[WatchEntry], error: ClientError, started_at: float) -> None:
+        now = self._clock.monotonic()
+        if not isinstance(error, RequestFailed) or error.is_transient:
+            self._on_error("watch", error)
+            self._back_off(started_at, error.retry_after_seconds if isinstance(error, RequestFailed) else None)
+        elif error.status == 400 and any(entry.is_lease for entry in entries):
+            for entry in entries:  # an older node, which watches only paths
+                if entry.is_lease:
+                    entry.excluded_until = now + WAIT_SECONDS
+                    entry.fall_back()
+        else:
+            self._pause(math.inf)  # Vault and OpenBao respond with 403 or 404; try again after the next login
+
+    def _back_off(self, started_at: float, retry_after_seconds: float | None = None) -> None:
+        now = self._clock.monotonic()
+        self._failures = 1 if now - started_at >= STABLE_SECONDS else self._failures + 1
+        delay = REQUEST_BACKOFF.compute_delay(self._failures, self._clock.random())
+        self._pause(now + max(delay, retry_after_seconds or 0))
+
+    def _pause(self, until: float) -> None:
+        self._paused_until = until
+        for entry in list(self.entries.values()):
+            if entry.state is not WatchState.DENIED:
+                entry.fall_back()
