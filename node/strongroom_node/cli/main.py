@@ -161,7 +161,7 @@ def _run_command(found: Found, command: Command, setting: Setting) -> int:
         if str(error):
             streams.note(str(error))
         if error.status == 403:
-            _explain_permission_denied(found.name, command, context)
+            _explain_permission_denied(found.name, command, context, error)
         elif way_out := _suggest_remedy(str(error), program, found.rest):
             streams.note(way_out)
         return error.code
@@ -170,14 +170,17 @@ def _run_command(found: Found, command: Command, setting: Setting) -> int:
         return 2
 
 
-def _explain_permission_denied(name: str, command: Command, context: Context) -> None:
-    """After a 403, suggest logging in or show how to find the required policy."""
+def _explain_permission_denied(name: str, command: Command, context: Context, error: CommandFailed) -> None:
+    """After a 403, suggest logging in or show how to find the reason and the required policy."""
     program, note = context.program, context.streams.note
     if not context.token():
         note(f'\nNo token was sent. To have one: "{program} login"')
     elif not name.startswith("token "):
         path = f" {context.arguments[0]}" if command.completes == "paths" and context.arguments else ""
-        note(f'\nWhat a policy has to allow: "{program} {name} -output-policy{path} ..."')
+        from strongroom_node.cli.explain_hint import format_explain_hint
+
+        note(format_explain_hint(program, error.__cause__))
+        note(f'What a policy has to allow: "{program} {name} -output-policy{path} ..."')
         note(f'If the token has ended, this fails, too: "{program} token lookup"')
 
 

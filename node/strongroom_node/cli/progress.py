@@ -23,6 +23,10 @@ class Progress:
         of = f" of {readable(whole)}" if whole else ""
         self._update_line(f"{doing}: {readable(done)}{of}")
 
+    def show_count(self, phase: str, count: int, unit: str) -> None:
+        """Show the number of items so far, for work whose total is unknown."""
+        self._update_line(f"{phase}: {count:,} {unit}")
+
     def show_bar(self, phase: str, fraction: float) -> None:
         """Show a bar that is filled to a fraction between 0 and 1."""
         fraction = min(fraction, 1.0)

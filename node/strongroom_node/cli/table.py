@@ -13,6 +13,11 @@ BLANK = "\x00"
 """Placeholder for a cell that must stay blank instead of showing `n/a`; replaced after layout."""
 
 
+def escape_controls(text: str) -> str:
+    """Escape the unprintable characters in text from other users, which could otherwise control the terminal."""
+    return text if text.isprintable() else "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
+
+
 def columns(rows: Sequence[Sequence[str]], gap: str = GAP) -> str:
     """Align rows in columns. An empty cell shows `n/a`, and the last column is not padded."""
     cells = [[cell.strip() or EMPTY for cell in row] for row in rows]

@@ -51,6 +51,7 @@ _KV = Group(
         "delete": _make_leaf("kv_versions:DELETE", "Deletes versions of a key"),
         "destroy": _make_leaf("kv_versions:DESTROY", "Removes versions of a key for good"),
         "enable-versioning": _make_leaf("kv_versions:ENABLE_VERSIONING", "Turns on versioning"),
+        "find": _make_leaf("kv_find:FIND", "Finds secrets by name or custom metadata"),
         "get": _make_leaf("kv:GET", "Retrieves data"),
         "list": _make_leaf("kv:LIST", "Lists keys"),
         "metadata": _KV_METADATA,
@@ -161,6 +162,7 @@ _POLICY = Group(
     "Reads, writes, lists and formats the policies that say who may do what.",
     {
         "delete": _make_leaf("policy:DELETE", "Deletes a policy by name"),
+        "explain": _make_leaf("policy_explain:EXPLAIN", "Explains why a request is allowed or denied"),
         "fmt": _make_leaf("policy:FMT", "Formats a policy file"),
         "list": _make_leaf("policy:LIST", "Lists the installed policies"),
         "read": _make_leaf("policy:READ", "Prints a policy"),

@@ -36,7 +36,6 @@ _NOT_ALLOWED: Final = Decision(allowed=False)
 _NO_DATA: Final[dict[str, Any]] = {}
 _NO_FIELDS: Final[dict[str, Field]] = {}
 _EMPTY_TABLE: Final = RuleTable(())
-_DENIED: Final = Permission(bits=capability.DENY)
 
 
 class ACL:
@@ -105,7 +104,7 @@ class ACL:
             return _ROOT
         permission = self._own_exact.get(path) or self._exact.get(path)
         if self._denials or path[-1:] == "/" or path[:1] == "/":
-            permission = self._find_permission(operation, path)
+            permission = self.find_permission(operation, path)
         elif permission is None and (entry := self._match_wildcard(path)) is not None:
             permission = entry[1]
         if permission is None:
@@ -117,7 +116,7 @@ class ACL:
             return _HELP
         return permission.check(operation, _NO_DATA if data is None else data, wrap_ttl, has_wrap, fields)
 
-    def _find_permission(self, operation: Operation, path: str) -> Permission | None:
+    def find_permission(self, operation: Operation, path: str) -> Permission | None:
         """Return the deciding permission, taking leading and trailing slashes and open denials into account."""
         path = path.lstrip("/")
         entry = self._match_rule(path)
@@ -132,7 +131,7 @@ class ACL:
         for denial in self._denials:
             priority = denial.match_priority(path)
             if priority is not None and (entry is None or priority >= entry[0]):
-                entry = priority, _DENIED
+                entry = priority, denial.permission
         return entry
 
     def _match_wildcard(self, path: str) -> Entry | None:
@@ -144,7 +143,7 @@ class ACL:
         """Return the sorted capabilities on a path as sys/capabilities does: `["root"]`, `["deny"]` or names."""
         if self.is_root:
             return ["root"]
-        permission = self._find_permission(Operation.LIST, path)
+        permission = self.find_permission(Operation.LIST, path)
         return list(list_capabilities(0 if permission is None else permission.bits))
 
     def has_mount_access(self, prefix: str) -> bool:
@@ -156,6 +155,10 @@ class ACL:
         if wildcard is not None and wildcard[1].grants:
             return True
         return self._shared.grants_below(prefix) or self._own.grants_below(prefix)
+
+    def may_grant_below(self, prefix: str) -> bool:
+        """Return False only if nothing is permitted at or below a folder, so that a scan can skip the folder."""
+        return self.is_root or self._shared.may_grant_below(prefix) or self._own.may_grant_below(prefix)
 
     def describe_resultant(self) -> dict[str, Any]:
         """Return the data of sys/internal/ui/resultant-acl. As in Vault, segment rules are omitted."""

@@ -3,6 +3,8 @@
 import re
 from typing import Final
 
+from strongroom_node.policy import capability
+from strongroom_node.policy.permission import Permission
 from strongroom_node.policy.segments import EXACT, Priority
 
 PLACEHOLDER: Final = "\0"
@@ -16,12 +18,13 @@ class WildcardDenial:
     of value therefore grants more access than another.
     """
 
-    __slots__ = ("_expression", "_is_prefix", "_parts", "expires", "pattern")
+    __slots__ = ("_expression", "_is_prefix", "_parts", "expires", "pattern", "permission")
 
     def __init__(self, pattern: str, expires: float = 0.0) -> None:
         """Compile `pattern`, which has `PLACEHOLDER` for each unusable value. `expires` is the rule's expiry."""
         self.pattern = pattern
         self.expires = expires
+        self.permission = Permission(pattern, capability.DENY)
         self._is_prefix = pattern.endswith("*")
         self._parts = pattern.removesuffix("*").split("/")
         form = "/".join(map(_build_segment_regex, self._parts))

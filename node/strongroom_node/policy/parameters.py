@@ -1,7 +1,7 @@
 """Constraints on the parameters of a request."""
 
 from collections.abc import Collection, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from strongroom_node.policy.rules import ParameterValues
 from strongroom_node.sdk.fields import Field, FieldInvalid
@@ -12,14 +12,21 @@ _INVALID: Final = object()
 """Sentinel for a value that does not parse as its field's type, so that the request will fail."""
 
 
-def are_permitted(
+class Violation(NamedTuple):
+    """The constraint that denies a request, by its key in the policy, and the offending parameter if there is one."""
+
+    constraint: str
+    parameter: str = ""
+
+
+def find_violation(
     data: Mapping[str, Any],
     allowed: ParameterValues,
     denied: ParameterValues,
     required: Collection[str],
     fields: Fields,
-) -> bool:
-    """Return whether the constraints permit a request with these parameters.
+) -> Violation | None:
+    """Return the first constraint that the parameters violate, or None if they are permitted.
 
     Required parameters must be present. Denied parameters (`*` denies all) take precedence over allowed ones (`*`
     allows the rest). Names are case-insensitive. A request without parameters passes if none is required.
@@ -27,33 +34,34 @@ def are_permitted(
     Values are compared as the handler parses them, using the path's `fields`: `true`, `"true"` and 1 are the same
     boolean. An undeclared parameter has no type and is compared as sent.
     """
-    if any(name.lower() not in data for name in required):
-        return False
-    if not data:
-        return True
-    if denied and ("*" in denied or _is_any_denied(data, denied, fields)):
-        return False
-    return not allowed or _are_all_allowed(data, allowed, fields)
+    for name in required:
+        if name.lower() not in data:
+            return Violation("required_parameters", name)
+    if denied and (parameter := _find_denied(data, denied, fields)) is not None:
+        return Violation("denied_parameters", parameter)
+    if allowed and (parameter := _find_not_allowed(data, allowed, fields)) is not None:
+        return Violation("allowed_parameters", parameter)
+    return None
 
 
-def _is_any_denied(data: Mapping[str, Any], denied: ParameterValues, fields: Fields) -> bool:
+def _find_denied(data: Mapping[str, Any], denied: ParameterValues, fields: Fields) -> str | None:
     for name, value in data.items():
-        values = denied.get(name.lower())
+        values = () if "*" in denied else denied.get(name.lower())
         if values is not None and (not values or any(_is_denied(value, one, fields.get(name)) for one in values)):
-            return True
-    return False
+            return name
+    return None
 
 
-def _are_all_allowed(data: Mapping[str, Any], allowed: ParameterValues, fields: Fields) -> bool:
+def _find_not_allowed(data: Mapping[str, Any], allowed: ParameterValues, fields: Fields) -> str | None:
     allows_others = "*" in allowed
     for name, value in data.items():
         values = allowed.get(name.lower())
         if values is None:
             if not allows_others:
-                return False
+                return name
         elif values and not any(_is_allowed(value, one, fields.get(name)) for one in values):
-            return False
-    return True
+            return name
+    return None
 
 
 def _is_denied(value: Any, pattern: Any, field: Field | None) -> bool:

@@ -63,9 +63,9 @@ def parse_policy(name: str, text: str) -> Policy:
         _parse_string(tree.find("name"), "name")
         rules: list[PathRule] = []
         warnings: list[str] = []
-        for path, body in _iter_path_blocks(tree):
+        for path, body, line in _iter_path_blocks(tree):
             names = {item.name for item in body.items}
-            rules.append(_parse_rule(path, body, names))
+            rules.append(_parse_rule(path, body, names, line))
             warnings += [f"path {_quote_string(path)}: {key} has no effect" for key in _IGNORED_KEYS if key in names]
         return Policy(name, tuple(rules), text, tuple(warnings))
     except hcl.HCLError as error:
@@ -89,7 +89,7 @@ def _check_keys(tree: hcl.ObjectValue, valid_keys: frozenset[str], prefix: str =
         raise _ParseError(format_multierror(*reasons))
 
 
-def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectValue]]:
+def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectValue, int]]:
     for item in tree.named("path"):
         value = item.value
         if isinstance(value, hcl.ObjectValue):
@@ -97,10 +97,10 @@ def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectVa
         if not isinstance(value, hcl.ListValue) or not all(isinstance(part, hcl.ObjectValue) for part in value.items):
             raise _ParseError(f"At {item.value.position}: path must be a block with a path as its name")
     for block in hcl.blocks(tree, "path"):
-        yield block.labels[0] if block.labels else "path", block.body
+        yield block.labels[0] if block.labels else "path", block.body, block.position.line
 
 
-def _parse_rule(written: str, body: hcl.ObjectValue, names: set[str]) -> PathRule:
+def _parse_rule(written: str, body: hcl.ObjectValue, names: set[str], line: int) -> PathRule:
     try:
         check_template(written)
     except TemplateInvalid as error:
@@ -113,9 +113,9 @@ def _parse_rule(written: str, body: hcl.ObjectValue, names: set[str]) -> PathRul
     try:
         bits = _parse_capabilities(body)
         if names <= _COMMON_KEYS:
-            return PathRule(path, bits)
+            return PathRule(path, bits, line=line)
         if bits & capability.DENY:
-            return PathRule(path, capability.DENY, expires=_parse_expiration(body))
+            return PathRule(path, capability.DENY, expires=_parse_expiration(body), line=line)
         rule = PathRule(
             path,
             bits,
@@ -126,6 +126,7 @@ def _parse_rule(written: str, body: hcl.ObjectValue, names: set[str]) -> PathRul
             max_wrapping_ttl=_parse_ttl(body, "max_wrapping_ttl"),
             page_limit=_parse_page_limit(body),
             expires=_parse_expiration(body),
+            line=line,
         )
     except _ParseError as error:
         raise _ParseError(f"path {_quote_string(written)}: {error}") from None

@@ -117,15 +117,15 @@ class PasswordGenerator:
         """
         charset = policy.charset
         for _ in range(_TRIES):
-            made = self._draw_characters(charset, policy.length)
-            if _is_compliant(made, policy):
-                return "".join(made)
-        made = [char for rule in policy.rules for char in self._draw_characters(rule.charset, rule.count_min)]
-        made += self._draw_characters(charset, policy.length - len(made))
-        for last in range(len(made) - 1, 0, -1):
+            characters = self._draw_characters(charset, policy.length)
+            if _is_compliant(characters, policy):
+                return "".join(characters)
+        characters = [char for rule in policy.rules for char in self._draw_characters(rule.charset, rule.count_min)]
+        characters += self._draw_characters(charset, policy.length - len(characters))
+        for last in range(len(characters) - 1, 0, -1):
             (other,) = self._draw_integers(last + 1, 1)
-            made[last], made[other] = made[other], made[last]
-        return "".join(made)
+            characters[last], characters[other] = characters[other], characters[last]
+        return "".join(characters)
 
     def _draw_characters(self, charset: str, count: int) -> list[str]:
         return [charset[number] for number in self._draw_integers(len(charset), count)]
@@ -146,5 +146,7 @@ class PasswordGenerator:
         return found
 
 
-def _is_compliant(made: list[str], policy: PasswordPolicy) -> bool:
-    return all(sum(char in rule.charset for char in made) >= rule.count_min for rule in policy.rules if rule.count_min)
+def _is_compliant(characters: list[str], policy: PasswordPolicy) -> bool:
+    return all(
+        sum(char in rule.charset for char in characters) >= rule.count_min for rule in policy.rules if rule.count_min
+    )

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from strongroom_node.policy import capability, parameters
+from strongroom_node.policy.parameters import Violation
 from strongroom_node.policy.rules import ParameterValues, PathRule
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.request import Operation
@@ -40,6 +41,7 @@ class Decision:
 class Permission:
     """The merged rules of one pattern. `merge` builds it; afterwards only the `decisions` cache changes."""
 
+    pattern: str = ""
     bits: int = 0
     allowed: dict[str, deque[Any]] = field(default_factory=dict)
     denied: dict[str, deque[Any]] = field(default_factory=dict)
@@ -112,17 +114,22 @@ class Permission:
             return self.decisions.setdefault(operation, self._build_decision(operation, allowed=False))
         if not self._is_constrained(operation):
             return self.decisions.setdefault(operation, self._build_decision(operation, allowed=True))
-        allowed = self._is_wrapping_permitted(wrap_ttl, has_wrap)
-        if allowed and operation in _CHECKED_PARAMETERS:
-            allowed = parameters.are_permitted(data, self.allowed, self.denied, self.required, fields)
-        elif allowed and operation in _PAGED:
-            allowed = self._is_page_permitted(data)
-        return self._build_decision(operation, allowed=allowed)
+        violation = self.find_violation(operation, data, wrap_ttl, has_wrap, fields)
+        return self._build_decision(operation, allowed=violation is None)
 
-    def _is_wrapping_permitted(self, wrap_ttl: float, has_wrap: bool) -> bool:
+    def find_violation(
+        self, operation: Operation, data: dict[str, Any], wrap_ttl: float, has_wrap: bool, fields: Mapping[str, Field]
+    ) -> Violation | None:
+        """Return the first wrapping, parameter or pagination constraint that a request violates."""
+        if self.min_wrapping_ttl and (not has_wrap or wrap_ttl < self.min_wrapping_ttl):
+            return Violation("min_wrapping_ttl")
         if self.max_wrapping_ttl and (not has_wrap or wrap_ttl > self.max_wrapping_ttl):
-            return False
-        return not (self.min_wrapping_ttl and (not has_wrap or wrap_ttl < self.min_wrapping_ttl))
+            return Violation("max_wrapping_ttl")
+        if operation in _CHECKED_PARAMETERS:
+            return parameters.find_violation(data, self.allowed, self.denied, self.required, fields)
+        if operation in _PAGED and not self._is_page_permitted(data):
+            return Violation("pagination_limit", "limit")
+        return None
 
     def _is_page_permitted(self, data: dict[str, Any]) -> bool:
         """Check `limit` against the page limit. If omitted and not required, the response is truncated instead."""

@@ -9,7 +9,7 @@ ParameterValues: TypeAlias = Mapping[str, Sequence[Any]]
 
 
 ResolvedRule: TypeAlias = tuple[str, str, "PathRule"]
-"""The policy name, the path with its templates filled in, and the rule."""
+"""The policy name, the path with its templates rendered, and the rule."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +27,8 @@ class PathRule:
     page_limit: int = 0
     expires: float = 0.0
     """Unix time at which the rule expires; 0 for never."""
+    line: int = field(default=0, compare=False)
+    """The line of the policy on which the block starts."""
 
     @property
     def is_templated(self) -> bool:

@@ -171,7 +171,7 @@ class PolicyStore:
             except PolicyNotCompiled:
                 generation, records, cached = (
                     self._barrier.generation("policy"),
-                    self._load_policies(names),
+                    self.load_policies(names),
                     self._policy_sets.get(names),
                 )
                 policy_set, acl = await asyncio.to_thread(
@@ -187,7 +187,7 @@ class PolicyStore:
         policy_set = self._policy_sets.get(names)
         if policy_set is not None and policy_set.generation == generation:
             return policy_set
-        records = self._load_policies(names)
+        records = self.load_policies(names)
         if policy_set is not None and _is_policy_set_current(policy_set, records):
             policy_set.generation = generation
             return policy_set
@@ -197,7 +197,8 @@ class PolicyStore:
         _put_in_cache(self._policy_sets, names, policy_set, POLICY_SETS_MAX)
         return policy_set
 
-    def _load_policies(self, names: tuple[str, ...]) -> list[StoredPolicy]:
+    def load_policies(self, names: tuple[str, ...]) -> list[StoredPolicy]:
+        """Return the named policies that exist, without parsing them."""
         return [stored for name in dict.fromkeys(names) if (stored := self._load_policy(name)) is not None]
 
     def _load_policy(self, name: str) -> StoredPolicy | None:

@@ -23,10 +23,10 @@ class RuleTable:
         "_exact_paths",
         "_patterns",
         "_prefixes",
-        "_rules",
         "_segments",
         "exact",
         "expires",
+        "rules",
     )
 
     def __init__(self, rules: Iterable[ResolvedRule], now: float = 0.0, base: "RuleTable | None" = None) -> None:
@@ -34,7 +34,7 @@ class RuleTable:
         self.expires: float = 0.0
         """Unix time at which the first rule expires and the table must be rebuilt; 0 for never."""
         self._patterns: dict[str, Permission] = {}
-        self._rules: list[ResolvedRule] = []
+        self.rules: list[ResolvedRule] = []
         self._by_spelling: dict[Spelling, RuleTable] = {}
         before = {} if base is None else base._patterns  # noqa: SLF001  -- same class
         for policy, path, rule in rules:
@@ -42,10 +42,10 @@ class RuleTable:
                 if now >= rule.expires:
                     continue
                 self.expires = min(self.expires, rule.expires) if self.expires else rule.expires
-            self._rules.append((policy, path, rule))
+            self.rules.append((policy, path, rule))
             permission = self._patterns.get(path)
             if permission is None:
-                permission = self._patterns[path] = before[path].copy() if path in before else Permission()
+                permission = self._patterns[path] = before[path].copy() if path in before else Permission(path)
             permission.merge(rule, policy)
         self.exact: dict[str, Permission] = {}
         prefixes: dict[str, Permission] = {}
@@ -68,7 +68,7 @@ class RuleTable:
         """Return the rules that `spelling` concerns, with canonical names. Patterns that become equal are merged."""
         table = self._by_spelling.get(spelling)
         if table is None:
-            concerned = (resolved for resolved in self._rules if spelling.concerns(resolved[1]))
+            concerned = (resolved for resolved in self.rules if spelling.concerns(resolved[1]))
             rules = ((policy, spelling.one(path), rule) for policy, path, rule in concerned)
             table = self._by_spelling[spelling] = RuleTable(rules, base=base)
         return table
@@ -79,18 +79,23 @@ class RuleTable:
         return len(self.exact) < len(self._patterns)
 
     def match_wildcard(self, path: str) -> Entry | None:
-        """Return the matching wildcard rule with the highest priority.
-
-        The longest matching prefix is the last entry that sorts before the path, or a prefix of that entry.
-        """
-        index = bisect_right(self._prefixes, path) - 1
-        while index >= 0 and not path.startswith(self._prefixes[index]):
-            index = self._chain[index]
+        """Return the matching wildcard rule with the highest priority."""
+        index = self._find_longest_prefix(path)
         segment = None if self._segments is None else self._segments.match(path)
         if index < 0:
             return segment
         entry = self._entries[index]
         return entry if segment is None or entry[0] > segment[0] else segment
+
+    def _find_longest_prefix(self, path: str) -> int:
+        """Return the index of the longest matching prefix rule, or -1.
+
+        That rule is the last entry that sorts before the path, or a prefix of that entry.
+        """
+        index = bisect_right(self._prefixes, path) - 1
+        while index >= 0 and not path.startswith(self._prefixes[index]):
+            index = self._chain[index]
+        return index
 
     def grants_below(self, prefix: str) -> bool:
         """Return whether any rule permits something below a mount path, given with its trailing slash."""
@@ -101,6 +106,14 @@ class RuleTable:
         if any(permission.grants for _, permission in self._entries[start : start + below]):
             return True
         return self._segments is not None and self._segments.grants_below(prefix)
+
+    def may_grant_below(self, prefix: str) -> bool:
+        """Return False only if no rule grants anything at or below a folder, given with its trailing slash."""
+        index = self._find_longest_prefix(prefix)
+        if index >= 0 and self._entries[index][1].grants:
+            return True
+        folder = self.exact.get(prefix[:-1])  # a rule without the slash can allow listing the folder
+        return bool(folder and folder.grants) or self.grants_below(prefix)
 
     def describe(self) -> tuple[dict[str, Any], dict[str, Any]]:
         """Format the exact and prefix rules for sys/internal/ui/resultant-acl."""

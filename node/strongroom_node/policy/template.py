@@ -82,12 +82,12 @@ def render_rules(
     for policy, text, rule in rules:
         if (path := render_template(text, identity, PATH_MARKS)) is not None:
             rendered.append((policy, path, rule))
-        elif rule.capabilities & capability.DENY and (pattern := _render_with_placeholders(text, identity)) is not None:
+        elif rule.capabilities & capability.DENY and (pattern := render_with_placeholders(text, identity)) is not None:
             denials.append(WildcardDenial(pattern, rule.expires))
     return rendered, tuple(denials)
 
 
-def _render_with_placeholders(path: str, identity: IdentityContext | None) -> str | None:
+def render_with_placeholders(path: str, identity: IdentityContext | None) -> str | None:
     """Render a path, with `PLACEHOLDER` for each value with a special path character. Return None if one is missing."""
     first, *rest = path.split("{{")
     parts = [first]

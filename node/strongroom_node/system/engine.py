@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from strongroom_node.core.parts import Parts
 from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.system.scans import ScanScheduler
 from strongroom_storage.errors import NotActive
 
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ class SystemEngine(Engine):
         super().__init__(context)
         self.parts = parts
         self._core = core
+        self.scans = ScanScheduler()
         self.documents: dict[tuple[bool, tuple[str, ...]], tuple[int, bytes]] = {}
         """Cached OpenAPI documents, which are slow to build, by options and visible mounts.
 

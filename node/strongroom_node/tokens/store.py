@@ -5,6 +5,7 @@ Under `token/`, `id/<salted id>` holds the entry, `accessor/<salted accessor>` p
 never stored.
 """
 
+import hmac
 from collections.abc import Callable
 from typing import Final
 
@@ -56,6 +57,13 @@ class TokenStore:
     def view(self) -> StorageView:
         """Return the storage view of tokens. Its transactions may span tokens, leases and cubbyholes."""
         return self._view
+
+    def derive_key(self, purpose: bytes) -> bytes:
+        """Derive a 64-byte key that all nodes share until the next root key rotation. Raises Unavailable."""
+        key = self._view.get_checked("batch-key", bytes)
+        if key is None:
+            raise Unavailable("the token store is not ready")
+        return hmac.digest(key, purpose, "sha512")
 
     async def prepare(self) -> None:
         """Generate the salt and the batch key if they do not exist. Call this on the active node after each unseal."""

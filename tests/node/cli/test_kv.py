@@ -277,6 +277,7 @@ def test_what_a_refused_command_needs(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "auth/userpass/users/cy", {"errors": ["permission denied"]}, status=403)
     outcome = strongroom("write", "auth/userpass/users/cy", "password=p4ss")
     assert 'What a policy has to allow: "vault write -output-policy auth/userpass/users/cy ..."' in outcome.err
+    assert "\nTo see why: vault policy explain write auth/userpass/users/cy\n" in outcome.err
     assert outcome.err.endswith('"vault token lookup"\n')
     assert "p4ss" not in outcome.err
     outcome = strongroom("write", "auth/userpass/users/cy", "password=p4ss", VAULT_TOKEN="")

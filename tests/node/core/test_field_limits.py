@@ -4,7 +4,7 @@ import pytest
 from support.catalog import PLACEHOLDER, list_paths, mount_everything
 from support.node import running_node
 
-from strongroom_node.policy.parameters import are_permitted
+from strongroom_node.policy.parameters import find_violation
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import KeyValue, Map, StringList, Text, coerce_fields
 from strongroom_node.sdk.request import Operation
@@ -61,5 +61,5 @@ def test_a_policy_does_not_parse_an_oversized_parameter():
             parsed.append(value)
             return super().coerce(value)
 
-    assert not are_permitted({"f": "a,a,a"}, {"f": ("a",)}, {}, (), {"f": Recording(max_items=2)})
+    assert find_violation({"f": "a,a,a"}, {"f": ("a",)}, {}, (), {"f": Recording(max_items=2)})
     assert "a,a,a" not in parsed

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.policy.parameters import are_permitted
+from strongroom_node.policy.parameters import find_violation
 from strongroom_node.sdk.fields import AnyValue, Bool, Duration, Int, KeyValue, StringList, Text
 
 FIELDS = {
@@ -19,7 +19,7 @@ FIELDS = {
 
 
 def passes(name, value, *, allowed=None, denied=None):
-    return are_permitted(
+    return not find_violation(
         {name: value},
         {} if allowed is None else {name: tuple(allowed)},
         {} if denied is None else {name: tuple(denied)},

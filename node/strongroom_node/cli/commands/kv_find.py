@@ -1,0 +1,72 @@
+"""`kv find`."""
+
+from typing import Any, Final
+
+from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.progress import Progress
+from strongroom_node.cli.table import escape_controls
+
+PAGE_RESULTS: Final = 1000
+"""The server's maximum per response."""
+
+
+def _find_secrets(context: Context) -> int:
+    flags = context.flags
+    query = {"text": " ".join(context.arguments), "path": flags.text("path"), "where": flags.pairs("where")}
+    if not any(query.values()):
+        raise UsageFailed("Nothing to search for: give a word, -where or -path")
+    results, is_truncated = _fetch_results(context, query, flags.number("limit"))
+    if context.format != "table":
+        print_value(context, results)
+    elif results:
+        context.streams.table(("Path", "Version", "Updated"), [_format_result(result) for result in results])
+    if is_truncated:
+        context.streams.note(f"Stopped after {len(results)} results. Use -limit=0 to see all.")
+    if not results:
+        raise CommandFailed("No secret that this token may see matches")
+    return OK
+
+
+def _fetch_results(context: Context, query: dict[str, Any], limit: int) -> tuple[list[dict[str, Any]], bool]:
+    """Follow the cursors until `limit` results (0: all) have arrived. Also return whether there may be more."""
+    results: list[dict[str, Any]] = []
+    cursor = ""
+    with Progress(context.streams.stderr) as progress:
+        while True:
+            page_size = min(PAGE_RESULTS, limit - len(results)) if limit else PAGE_RESULTS
+            body = {**query, "after": cursor, "limit": page_size}
+            data = context.call("Error searching secrets", "PUT", "sys/search", body).data()
+            results += data.get("results", [])
+            cursor = data.get("next", "")
+            if not cursor or 0 < limit <= len(results):
+                return results, bool(cursor)
+            progress.show_count("Searching", len(results), "results")
+
+
+def _format_result(result: dict[str, Any]) -> list[str]:
+    version = f"{result['version'] or ''}{' (deleted)' if result['deleted'] else ''}"
+    updated = result["updated_time"]
+    return [escape_controls(result["path"]), version, f"{updated[:19]}Z" if updated else ""]
+
+
+FIND: Final = Command(
+    "[options] [WORD...]",
+    """Finds the secrets whose path contains all the words, in any case, in every KV mount.
+It shows the secrets that the token may read or whose folder it may list, and never
+searches values. The exit code is 2 if nothing matches.
+
+    $ vault kv find stripe
+    $ vault kv find -path=secret/shop -where=owner=payments""",
+    _find_secrets,
+    flags=(
+        FORMAT,
+        Flag("limit", "Maximum number of results; 0 for all.", kind="uint", default="1000"),
+        Flag("path", "Search only this mount or folder."),
+        Flag("where", "KEY=VALUE that the custom metadata must contain. Can be repeated.", kind="key=value"),
+    ),
+    arguments_max=MANY,
+)

@@ -1,0 +1,114 @@
+"""`policy explain`."""
+
+import textwrap
+from typing import Any, Final
+
+from strongroom_client.decoding import decode_document
+from strongroom_client.durations import SECOND
+from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.data_input import parse_data
+from strongroom_node.cli.errors import OK, CommandFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.streams import read_file
+from strongroom_node.cli.table import escape_controls, table
+
+DENIED: Final = 3
+"""The exit code for a denied request; 1 and 2 mean that the command itself failed."""
+
+_SKIP_REASONS: Final = {"expired": "expired", "template": "no template value"}
+
+
+def _explain_request(context: Context) -> int:
+    data = context.call("Error explaining the request", "PUT", "sys/explain", _build_body(context)).data()
+    if context.format == "table":
+        _print_explanation(context, data)
+    else:
+        print_value(context, data)
+    return OK if data.get("allowed") else DENIED
+
+
+def _build_body(context: Context) -> dict[str, Any]:
+    flags, (operation, path, *pairs) = context.flags, context.arguments
+    body: dict[str, Any] = {"operation": operation, "path": path}
+    if pairs:
+        body["parameters"] = parse_data(pairs, context.streams)
+    if flags.given("request-wrap-ttl"):
+        body["wrap_ttl"] = flags.number("request-wrap-ttl") // SECOND
+    for name in ("accessor", "entity-id", "remote-address"):
+        if flags.given(name):
+            body[name.replace("-", "_")] = flags.text(name)
+    if flags.given("token-file"):
+        body["token"] = _read_text(context, flags.text("token-file")).strip()
+    if flags.given("policy"):
+        body["policies"] = flags.many("policy")
+    if flags.given("proposed"):
+        body["proposed_policies"] = {name: _read_text(context, file) for name, file in flags.pairs("proposed").items()}
+    return body
+
+
+def _read_text(context: Context, path: str) -> str:
+    try:
+        return context.streams.read_all() if path == "-" else decode_document(read_file(path), path)
+    except ValueError as error:
+        raise CommandFailed(f"Error reading {path}: {error}", 1) from error
+
+
+def _print_explanation(context: Context, data: dict[str, Any]) -> None:
+    line = context.streams.line
+    line(escape_controls(data["summary"]))
+    rows = [_format_rule(rule, "decides") for rule in data["rules"]]
+    rows += [_format_rule(rule, "overridden") for rule in data["overridden_rules"]]
+    rows += [_format_rule(rule, _SKIP_REASONS.get(rule["reason"], rule["reason"])) for rule in data["skipped_rules"]]
+    if rows:
+        line("\n" + table(("Policy", "Line", "Path", "Capabilities", "Effect"), rows))
+    elif data["reason"] == "no_rule":
+        line(escape_controls(f"Policies: {', '.join(data['policies']) or 'none'}"))
+    if data["overridden_rules"] and not data["allowed"]:
+        line("\nOnly the most specific matching path applies.")
+    for hint in data["hints"]:
+        line("\n" + escape_controls(hint))
+    if data["suggested_rule"]:
+        line("\nThis rule allows the request and changes nothing else:\n")
+        line(textwrap.indent(data["suggested_rule"], "    "))
+
+
+def _format_rule(rule: dict[str, Any], effect: str) -> list[str]:
+    path = rule["path"] if rule["path"] == rule["resolved_path"] else f"{rule['path']} = {rule['resolved_path']}"
+    return [
+        escape_controls(rule["policy"]),
+        str(rule["line"]),
+        escape_controls(path),
+        ", ".join(rule["capabilities"]),
+        effect,
+    ]
+
+
+EXPLAIN: Final = Command(
+    "[options] OPERATION PATH [K=V...]",
+    """Explains why policies allow or deny a request, without sending it, and suggests a rule
+that allows it. OPERATION is read, list, scan, write, create, update, patch or delete.
+PATH and the parameters are those of "read" and "write". The exit code is 0 if the
+request is allowed, and 3 if it is denied.
+
+    $ vault policy explain read secret/data/team/db
+    $ vault policy explain write pki/issue/web common_name=example.com
+
+Explaining the request of another token, entity or policy needs sudo on sys/explain:
+
+    $ vault policy explain -policy=app -proposed=app=app.hcl list secret/metadata/team""",
+    _explain_request,
+    flags=(
+        FORMAT,
+        Flag("accessor", "Explain for the token with this accessor."),
+        Flag("entity-id", "Explain for a token of this entity, with the policies of the entity and its groups."),
+        Flag("policy", "Explain for a token with this policy. Can be repeated.", kind="strings"),
+        Flag("proposed", "NAME=FILE: evaluate the file in place of the stored policy. Can be repeated.", "key=value"),
+        Flag("remote-address", "Check this client address against the token's bound CIDRs."),
+        Flag("request-wrap-ttl", "The response wrapping TTL of the explained request.", kind="duration"),
+        Flag("token-file", 'Explain for the token in this file, or from standard input with "-".'),
+    ),
+    arguments_min=2,
+    arguments_max=MANY,
+)

@@ -1,0 +1,21 @@
+"""The `policy explain` command that is suggested after a 403."""
+
+import shlex
+from typing import Final
+from urllib.parse import parse_qs, unquote, urlsplit
+
+_OPERATIONS: Final = {"LIST": "list", "PATCH": "patch", "DELETE": "delete", "PUT": "write", "POST": "write"}
+_PREFLIGHT: Final = "sys/internal/ui/mounts/"
+"""The `kv` commands look up the mount first. A 403 there concerns the rest of the path."""
+
+
+def format_explain_hint(program: str, cause: BaseException | None) -> str:
+    """Return an empty line and the hint for a denied request; only the empty line if nothing can be explained."""
+    url = urlsplit(getattr(cause, "url", ""))
+    path = unquote(url.path).partition("/v1/")[2].removeprefix(_PREFLIGHT)
+    is_token_invalid = any("invalid token" in message for message in getattr(cause, "errors", ()))
+    if not path or not path.isprintable() or path == "sys/explain" or is_token_invalid:
+        return ""
+    is_list = parse_qs(url.query).get("list") == ["true"]
+    operation = "list" if is_list else _OPERATIONS.get(getattr(cause, "method", ""), "read")
+    return f"\nTo see why: {program} policy explain {operation} {shlex.quote(path)}"

@@ -1,0 +1,228 @@
+"""Explain an authorization decision: the deciding rules, the rules that they override, and a rule that would allow it.
+
+No I/O. The decision itself always comes from `ACL`, so an explanation cannot disagree with the request pipeline.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Any, Final
+
+from strongroom_node.policy import capability
+from strongroom_node.policy.acl import ACL, compile_policies
+from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
+from strongroom_node.policy.parameters import Violation
+from strongroom_node.policy.permission import Permission
+from strongroom_node.policy.rules import PathRule, Policy, ResolvedRule
+from strongroom_node.policy.suggestion import format_rule, is_literal_pattern
+from strongroom_node.policy.table import RuleTable
+from strongroom_node.policy.template import IdentityContext, render_template, render_with_placeholders
+from strongroom_node.sdk.fields import Field
+from strongroom_node.sdk.names import PATH_MARKS
+from strongroom_node.sdk.request import Operation
+from strongroom_node.sdk.spelling import Spelling
+
+_ANY_CAPABILITY: Final = PathRule("", capability.READ)
+
+
+class Reason(StrEnum):
+    """Why a request is allowed or denied. The last four do not depend on policies."""
+
+    ROOT = "root"
+    GRANTED = "granted"
+    NO_RULE = "no_rule"
+    MISSING_CAPABILITY = "missing_capability"
+    EXPLICIT_DENY = "explicit_deny"
+    CONSTRAINT = "constraint"
+    NO_POLICY_NEEDED = "no_policy_needed"
+    INVALID_TOKEN = "invalid_token"
+    ENTITY_DISABLED = "entity_disabled"
+    ADDRESS_NOT_ALLOWED = "address_not_allowed"
+
+
+@dataclass(frozen=True, slots=True)
+class Query:
+    """A request to explain. It is allowed if all `operations` are: a write may turn out to be a create or an update.
+
+    `path` is the full path below `/v1/`, with a trailing slash for LIST and SCAN. `fields`, `needs_sudo` and `spelling`
+    come from the path's declaration.
+    """
+
+    operations: tuple[Operation, ...]
+    path: str
+    parameters: dict[str, Any] = field(default_factory=dict, repr=False)
+    wrap_ttl: float = 0.0
+    fields: Mapping[str, Field] = field(default_factory=dict, repr=False)
+    needs_sudo: bool = False
+    spelling: Spelling | None = None
+
+    def canonicalize(self, pattern: str) -> str:
+        """Return the form of a path or pattern that the ACL compares."""
+        return pattern if self.spelling is None else self.spelling.one(pattern)
+
+
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """A decision with its reasons. `capabilities` and `missing_capabilities` are capability bits."""
+
+    reason: Reason
+    capabilities: int = 0
+    missing_capabilities: int = 0
+    rules: tuple[ResolvedRule, ...] = ()
+    """The deciding rules. There are several if policies have the same pattern; after a deny, only the deny rules."""
+    overridden_rules: tuple[ResolvedRule, ...] = ()
+    """The other rules that match the path."""
+    expired_rules: tuple[ResolvedRule, ...] = ()
+    unrendered_rules: tuple[ResolvedRule, ...] = ()
+    """Templated rules that might match, but for which the caller has no usable value."""
+    violation: Violation | None = None
+    suggested_rule: str = ""
+    """HCL that allows the request and changes no other decision; empty if no added rule can."""
+
+    @property
+    def is_allowed(self) -> bool:
+        """Return whether the request is allowed."""
+        return self.reason in {Reason.ROOT, Reason.GRANTED, Reason.NO_POLICY_NEEDED}
+
+
+def is_allowed(acl: ACL, query: Query, operation: Operation) -> bool:
+    """Decide one operation of a query as the request pipeline does."""
+    acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
+    path, wrap_ttl = query.canonicalize(query.path), query.wrap_ttl
+    decision = acl.check(operation, path, query.parameters, wrap_ttl, wrap_ttl > 0, query.fields)
+    return decision.allowed and (decision.sudo or not query.needs_sudo)
+
+
+def explain(
+    policies: Iterable[Policy],
+    query: Query,
+    identity: IdentityContext | None = None,
+    now: float = 0.0,
+    acl: ACL | None = None,
+) -> Explanation:
+    """Explain a query under these policies at `now` (Unix seconds). Pass their `acl` if it is already compiled."""
+    policies = tuple(policies)
+    acl = acl or compile_policies(policies, now, identity)
+    if acl.is_root:
+        return Explanation(Reason.ROOT)
+    canonical_acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
+    permission = canonical_acl.find_permission(query.operations[0], query.canonicalize(query.path))
+    matching, expired, unrendered = _classify_rules(policies, query, identity, now)
+    rules = tuple(resolved for resolved in matching if _is_deciding(resolved, permission))
+    bits = 0 if permission is None else permission.bits
+    missing = _compute_required_bits(query) & ~bits
+    violation = None if permission is None else _find_violation(permission, query)
+    if all(is_allowed(acl, query, operation) for operation in query.operations):
+        reason = Reason.GRANTED
+    elif permission is None:
+        reason = Reason.NO_RULE
+    elif bits & capability.DENY:
+        reason = Reason.EXPLICIT_DENY
+    else:
+        reason = Reason.MISSING_CAPABILITY if missing else Reason.CONSTRAINT
+    is_fixable = reason in {Reason.NO_RULE, Reason.MISSING_CAPABILITY} and violation is None
+    expiries = _find_expiries(policies, query, identity, now) if is_fixable else {}
+    return Explanation(
+        reason,
+        capabilities=bits,
+        missing_capabilities=missing,
+        rules=rules,
+        overridden_rules=tuple(resolved for resolved in matching if not _is_deciding(resolved, permission)),
+        expired_rules=expired,
+        unrendered_rules=unrendered,
+        violation=violation,
+        suggested_rule=_suggest_rules(canonical_acl, query, permission, expiries) if is_fixable else "",
+    )
+
+
+def _compute_required_bits(query: Query) -> int:
+    bits = capability.SUDO if query.needs_sudo else 0
+    for operation in query.operations:
+        bits |= capability.REQUIRED[operation]
+    return bits
+
+
+def _find_violation(permission: Permission, query: Query) -> Violation | None:
+    """Check the constraints for the first operation; create and update have the same ones."""
+    wrap_ttl = query.wrap_ttl
+    return permission.find_violation(query.operations[0], query.parameters, wrap_ttl, wrap_ttl > 0, query.fields)
+
+
+def _is_deciding(resolved: ResolvedRule, permission: Permission | None) -> bool:
+    _, pattern, rule = resolved
+    if permission is None or pattern != permission.pattern:
+        return False
+    return bool(rule.capabilities & capability.DENY) == bool(permission.bits & capability.DENY)
+
+
+def _classify_rules(
+    policies: Iterable[Policy], query: Query, identity: IdentityContext | None, now: float
+) -> tuple[tuple[ResolvedRule, ...], ...]:
+    """Return the rules that concern the query: those in effect, the expired ones, and those that were not rendered."""
+    matching: list[ResolvedRule] = []
+    expired: list[ResolvedRule] = []
+    unrendered: list[ResolvedRule] = []
+    operation, path = query.operations[0], query.canonicalize(query.path)
+    for name, pattern, rule in _render_patterns(policies, identity):
+        if pattern is None:
+            if path.startswith(rule.path.partition("{{")[0]):
+                unrendered.append((name, rule.path, rule))
+        elif matches_pattern(canonical := query.canonicalize(pattern), operation, path):
+            (expired if 0 < rule.expires <= now else matching).append((name, canonical, rule))
+    return tuple(matching), tuple(expired), tuple(unrendered)
+
+
+def _render_patterns(
+    policies: Iterable[Policy], identity: IdentityContext | None
+) -> Iterator[tuple[str, str | None, PathRule]]:
+    """Yield each rule with the pattern that `render_rules` gives it, or None if it is dropped."""
+    for policy in policies:
+        for rule in policy.rules:
+            pattern = render_template(rule.path, identity, PATH_MARKS)
+            if pattern is None and rule.capabilities & capability.DENY:
+                pattern = render_with_placeholders(rule.path, identity)
+            yield policy.name, pattern, rule
+
+
+def matches_pattern(pattern: str, operation: Operation, path: str) -> bool:
+    """Return whether a rule with this pattern would decide a request if it were the only rule."""
+    if PLACEHOLDER in pattern:
+        return ACL(RuleTable(()), denials=(WildcardDenial(pattern),)).find_permission(operation, path) is not None
+    if not path.startswith(pattern.partition("+")[0].removesuffix("*")):
+        return False  # true of most rules, and much cheaper than compiling them
+    return ACL(RuleTable([("", pattern, _ANY_CAPABILITY)])).find_permission(operation, path) is not None
+
+
+def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiries: Mapping[str, float]) -> str:
+    """Build a rule for exactly this path.
+
+    Such a rule replaces the wildcard rule that decides now. It therefore repeats that rule's capabilities, so that the
+    caller loses nothing, and its constraints and expiration, so that the caller gains nothing else. A rule for `a` also
+    takes over the listing of `a/` from a rule for `a/*`; a second rule, for `a/`, then preserves that decision.
+    """
+    path = query.canonicalize(query.path)
+    if permission is not None and acl.find_permission(Operation.READ, path) is not permission:
+        path = path.removesuffix("/")  # a LIST that the rule for the path without the slash decides
+    if not is_literal_pattern(path):
+        return ""
+    base = permission or Permission()
+    bits = base.bits | _compute_required_bits(query)
+    text = format_rule(path, bits, base, expiries.get(base.pattern, 0.0))
+    folder = None if path.endswith("/") else acl.find_permission(Operation.LIST, path + "/")
+    if folder is None or folder is permission or folder.pattern == path + "/":
+        return text
+    if not (bits | folder.bits) & (capability.LIST | capability.SCAN):
+        return text
+    return text + "\n" + format_rule(path + "/", folder.bits, folder, expiries.get(folder.pattern, 0.0))
+
+
+def _find_expiries(
+    policies: Iterable[Policy], query: Query, identity: IdentityContext | None, now: float
+) -> dict[str, float]:
+    """Return, by pattern, the next time at which one of its rules expires."""
+    expiries: dict[str, float] = {}
+    for _, pattern, rule in _render_patterns(policies, identity):
+        if pattern is not None and rule.expires > now:
+            canonical = query.canonicalize(pattern)
+            expiries[canonical] = min(rule.expires, expiries.get(canonical, rule.expires))
+    return expiries

@@ -1,0 +1,87 @@
+"""Present an explanation as a sentence and as response data."""
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from strongroom_node.policy.capability import BITS
+from strongroom_node.policy.denials import PLACEHOLDER
+from strongroom_node.policy.explain import Explanation, Reason
+from strongroom_node.policy.parameters import Violation
+from strongroom_node.policy.rules import ResolvedRule
+
+RULES_MAX: Final = 100
+"""Maximum rules in each list of a response. A generated policy can repeat one pattern thousands of times."""
+
+_FIXED_SUMMARIES: Final = {
+    Reason.ROOT: 'Allowed: the policy "root" allows everything.',
+    Reason.NO_POLICY_NEEDED: "Allowed: this path needs no policy.",
+    Reason.NO_RULE: "Denied: no rule matches this path.",
+    Reason.INVALID_TOKEN: "Denied: the token is unknown, expired, revoked or used up.",
+    Reason.ENTITY_DISABLED: "Denied: the token's entity is disabled or deleted.",
+    Reason.ADDRESS_NOT_ALLOWED: "Denied: the address is outside the token's bound CIDRs.",
+}
+_VIOLATIONS: Final = {
+    "required_parameters": 'required_parameters needs "{}"',
+    "denied_parameters": 'denied_parameters forbids "{}" or its value',
+    "allowed_parameters": 'allowed_parameters does not allow "{}" or its value',
+    "min_wrapping_ttl": "the response must be wrapped, with a TTL of at least min_wrapping_ttl",
+    "max_wrapping_ttl": "the response must be wrapped, with a TTL of at most max_wrapping_ttl",
+    "pagination_limit": '"{}" must be between 1 and pagination_limit',
+}
+
+
+def summarize(explanation: Explanation) -> str:
+    """Return one sentence with the decision and its reason."""
+    reason, violation = explanation.reason, explanation.violation
+    if reason in _FIXED_SUMMARIES:
+        return _FIXED_SUMMARIES[reason]
+    source = " and ".join(f'policy "{name}", line {rule.line}' for name, _, rule in explanation.rules[:3])
+    if reason is Reason.GRANTED:
+        return f"Allowed by {source}."
+    causes = ['the rule has "deny", which no other rule for the same pattern can override']
+    if reason is not Reason.EXPLICIT_DENY:
+        missing = " and ".join(f'"{name}"' for name in _list_names(explanation.missing_capabilities))
+        causes = [f"the rule lacks {missing}"] if missing else []
+        causes += [] if violation is None else [_describe_violation(violation)]
+    return f"Denied by {source}: {', and '.join(causes)}."
+
+
+def describe_explanation(explanation: Explanation) -> dict[str, Any]:
+    """Format an explanation for the response of `sys/explain`."""
+    violation = explanation.violation
+    skipped = (("expired", explanation.expired_rules), ("template", explanation.unrendered_rules))
+    return {
+        "allowed": explanation.is_allowed,
+        "reason": explanation.reason.value,
+        "summary": summarize(explanation),
+        "capabilities": ["root"] if explanation.reason is Reason.ROOT else _list_names(explanation.capabilities),
+        "missing_capabilities": _list_names(explanation.missing_capabilities),
+        "rules": _describe_rules(explanation.rules[:RULES_MAX]),
+        "overridden_rules": _describe_rules(explanation.overridden_rules[:RULES_MAX]),
+        "skipped_rules": [
+            {**rule, "reason": reason} for reason, rules in skipped for rule in _describe_rules(rules[:RULES_MAX])
+        ],
+        "constraint": violation and {"name": violation.constraint, "parameter": violation.parameter},
+        "suggested_rule": explanation.suggested_rule,
+    }
+
+
+def _describe_violation(violation: Violation) -> str:
+    return _VIOLATIONS[violation.constraint].format(violation.parameter)
+
+
+def _describe_rules(rules: Iterable[ResolvedRule]) -> list[dict[str, Any]]:
+    return [
+        {
+            "policy": name,
+            "line": rule.line,
+            "path": rule.path,
+            "resolved_path": pattern.replace(PLACEHOLDER, "+"),
+            "capabilities": _list_names(rule.capabilities),
+        }
+        for name, pattern, rule in rules
+    ]
+
+
+def _list_names(bits: int) -> list[str]:
+    return [name for name, bit in BITS.items() if bits & bit]

@@ -1,0 +1,275 @@
+"""`sys/explain`: why policies allow or deny a request.
+
+The response depends on policies, identity and path declarations. No engine's data is read, so it cannot reveal whether
+a secret exists.
+"""
+
+import ipaddress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, Final
+
+from strongroom_node.core.parts import Parts
+from strongroom_node.core.router import Route, trim_trailing_slash
+from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
+from strongroom_node.policy.acl import ACL, compile_policies
+from strongroom_node.policy.builtin import IMMUTABLE
+from strongroom_node.policy.explain import Explanation, Query, Reason, explain, is_allowed
+from strongroom_node.policy.parse import PolicyInvalid, decode_text
+from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
+from strongroom_node.policy.summary import describe_explanation
+from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.cidr import address_in
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Bool, Duration, Map, StringList, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import LISTS, Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.system.self_service import authorize_self_service, deny_request
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+PATH_CHARACTERS_MAX: Final = 4096
+"""The limit of a request path."""
+
+PROPOSED_POLICIES_MAX: Final = 16
+BODY_BYTES_MAX: Final = 2 << 20
+"""Enough for a proposed policy of the largest size, 1 MiB, with its JSON escapes."""
+
+_WRITE: Final = (Operation.CREATE, Operation.UPDATE)
+_OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patch", "delete")
+_SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_address")
+_NO_MOUNT: Final = "No mount serves this path, so an allowed request returns 404."
+_NO_VISIBLE_MOUNT: Final = (
+    "The token has no access to a mount at this path. If the mount is KV version 2, the API path has "
+    '"data/" or "metadata/" after the mount.'
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Subject:
+    """The caller whose request is explained. `rejection` is set if the request fails before the policy check."""
+
+    policy_names: tuple[str, ...] = ()
+    identity: IdentityContext | None = None
+    rejection: Reason | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Target:
+    """The request to explain. `route` is None if no mount serves the path, or the caller may not know of it."""
+
+    query: Query
+    route: Route | None = None
+    declaration: Path | None = None
+
+
+async def explain_request(engine: "SystemEngine", request: Request) -> Response:
+    """Explain a request of the caller or, with sudo, of another token, entity or list of policies."""
+    parts = engine.parts
+    caller_acl = await authorize_self_service(parts, request)
+    decision = caller_acl.check(Operation.UPDATE, request.path, request.data)
+    has_sudo = decision.allowed and decision.sudo
+    if not has_sudo and any(request.has(name) for name in _SUDO_FIELDS):
+        raise deny_request(request)
+    target = _resolve_target(parts, request, None if has_sudo else caller_acl)
+    subject = _resolve_subject(parts, request)
+    policies = {stored.name: stored for stored in parts.policies.load_policies(subject.policy_names)}
+    if proposed := _parse_proposed_policies(parts, request, caller_acl):
+        policies |= proposed
+    arguments = (list(policies.values()), subject, target, parts.now())
+    try:
+        if sum(len(stored.text) for stored in policies.values()) > INLINE_CHARACTERS_MAX:
+            data = await engine.system.run_blocking(_build_response, *arguments)
+        else:
+            data = _build_response(*arguments)
+    except PolicyInvalid as error:
+        raise BadRequest(str(error)) from None
+    if target.route is None:
+        # An allowed request would reveal a missing mount with its 404.
+        data["hints"].append(_NO_MOUNT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT)
+    unknown = [name for name in dict.fromkeys(subject.policy_names) if name not in policies]
+    data["hints"] += [f'The policy "{name}" does not exist, and grants nothing.' for name in unknown]
+    return Response(data={"path": target.query.path, "operation": request.get("operation"), **data})
+
+
+def _resolve_target(parts: Parts, request: Request, viewer: ACL | None) -> _Target:
+    """Route the request as the pipeline would. A mount that `viewer` may not see is treated as absent."""
+    name, path = request.get("operation"), request.get("path", "").removeprefix("/")
+    if name not in _OPERATIONS:
+        raise BadRequest(f"operation must be one of {', '.join(_OPERATIONS)}")
+    if not path or not path.isprintable() or "//" in "/" + path:
+        raise BadRequest("path must be an API path below /v1/, without empty segments or control characters")
+    operations = _WRITE if name == "write" else (Operation(name),)
+    if operations[0] in LISTS:
+        path = path.removesuffix("/") + "/"
+    query = Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
+    route = _find_route(parts, path, viewer)
+    if route is None:
+        return _Target(query)
+    if route.mount.config.trim_request_trailing_slashes:
+        query = replace(query, path=trim_trailing_slash(path, operations[0]))
+    match = route.match(query.path[len(route.mount.path) :], operations[-1])
+    if match is None:
+        return _Target(query, route)
+    declaration = match[0]
+    if declaration.exists is None and operations[0] in _WRITE:
+        operations = (Operation.UPDATE,)  # without an existence check, every write is an update
+    spelling = route.spelling(declaration)
+    query = replace(
+        query, operations=operations, fields=declaration.fields, needs_sudo=declaration.sudo, spelling=spelling
+    )
+    return _Target(query, route, declaration)
+
+
+def _find_route(parts: Parts, path: str, viewer: ACL | None) -> Route | None:
+    try:
+        route = parts.router.find(path)
+    except NotFound:  # the mount's plugin is not installed
+        return None
+    if route is None or viewer is None or route.type.built_in_mount_only or viewer.has_mount_access(route.mount.path):
+        return route
+    match = route.match(path[len(route.mount.path) :], Operation.HELP)
+    return route if match is not None and match[0].unauthenticated else None
+
+
+def _look_up_token(parts: Parts, request: Request) -> TokenEntry | None:
+    """Return the token whose request is explained, or None if it is invalid."""
+    has_token, has_accessor = request.has("token"), request.has("accessor")
+    is_hypothetical = request.has("policies") or request.has("entity_id")
+    if has_token + has_accessor + is_hypothetical > 1:
+        raise BadRequest("give only one of token, accessor, and policies or entity_id")
+    if has_token:
+        return parts.tokens.lookup(request.get("token", ""))
+    if has_accessor:
+        return parts.tokens.lookup_accessor(request.get("accessor", ""))
+    if not is_hypothetical:
+        return request.auth
+    entity_id = request.get("entity_id", "")
+    if entity_id and parts.identity.entity(entity_id) is None:
+        raise BadRequest("no entity has this entity_id")
+    return TokenEntry(key="", policies=tuple(name.lower() for name in request.get("policies", ())), entity_id=entity_id)
+
+
+def _resolve_subject(parts: Parts, request: Request) -> _Subject:
+    entry, address = _look_up_token(parts, request), _parse_address(request)
+    if entry is None:
+        return _Subject(rejection=Reason.INVALID_TOKEN)
+    if address and entry.bound_cidrs and not address_in(address, entry.bound_cidrs):
+        return _Subject(rejection=Reason.ADDRESS_NOT_ALLOWED)
+    if not entry.entity_id:
+        return _Subject(entry.policies)
+    if not parts.identity.is_active(entry.entity_id):
+        return _Subject(rejection=Reason.ENTITY_DISABLED)
+    names = (*entry.policies, *parts.identity.policies_for(entry.entity_id))
+    return _Subject(names, parts.identity.template_context(entry.entity_id))
+
+
+def _parse_address(request: Request) -> str:
+    address: str = request.get("remote_address", "")
+    try:
+        return address and str(ipaddress.ip_address(address))
+    except ValueError:
+        raise BadRequest("remote_address must be an IP address") from None
+
+
+def _parse_proposed_policies(parts: Parts, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
+    """Return the policies to preview. The caller must be allowed to write each of them."""
+    proposed = {}
+    for given_name, text in request.get("proposed_policies", {}).items():
+        name = given_name.lower()
+        if not isinstance(text, str) or not name or name in IMMUTABLE:
+            raise BadRequest("proposed_policies must map the names of writable policies to their texts")
+        path = f"sys/policies/acl/{name}"
+        query = Query(_WRITE, path, {"policy": text}, spelling=parts.router.spelling(path))
+        if not is_allowed(caller_acl, query, Operation.UPDATE):
+            raise deny_request(request)
+        proposed[name] = StoredPolicy(name, decode_text(text))
+    return proposed
+
+
+def _build_response(stored: list[StoredPolicy], subject: _Subject, target: _Target, now: float) -> dict[str, Any]:
+    """Compile and explain. This may run on a thread, and bypasses the cache so that it evicts no caller's ACL."""
+    policies, query, declaration = [policy.parse() for policy in stored], target.query, target.declaration
+    acl = compile_policies(policies, now, subject.identity)
+    operations = query.operations
+    if operations[0] in _WRITE and (declaration is None or declaration.exists is not None):
+        operations = _WRITE
+    if declaration is not None and (declaration.unauthenticated or (declaration.any_token and not subject.rejection)):
+        explanation = Explanation(Reason.NO_POLICY_NEEDED)
+    elif subject.rejection is not None:
+        explanation = Explanation(subject.rejection)
+    else:
+        explanation = explain(policies, query, subject.identity, now, acl)
+    is_exempt = explanation.reason is Reason.NO_POLICY_NEEDED
+    decisions = {operation.value: is_exempt or is_allowed(acl, query, operation) for operation in operations}
+    return {
+        **describe_explanation(explanation),
+        "policies": sorted(policy.name for policy in policies),
+        "operations": decisions,
+        "hints": _build_hints(acl, target, decisions),
+    }
+
+
+def _build_hints(acl: ACL, target: _Target, decisions: dict[str, bool]) -> list[str]:
+    hints = []
+    if len(set(decisions.values())) > 1:
+        hints.append('A write needs "create" if nothing exists at the path yet, and "update" otherwise.')
+    if target.route is None or not is_versioned_mount(target.route.mount):
+        return hints
+    query, mount = target.query, target.route.mount.path
+    prefix, _, name = query.path[len(mount) :].partition("/")
+    if prefix not in (*VERSIONED_PREFIXES, "config"):
+        prefix = "metadata" if query.operations[0] in LISTS else "data"
+        hints.append(f"{mount} is KV version 2: the API path is {mount}{prefix}/{query.path[len(mount) :]}.")
+    elif not any(decisions.values()) and is_allowed(acl, replace(query, path=mount + name), query.operations[-1]):
+        hints.append(f'A rule allows {mount}{name}, but {mount} is KV version 2: its paths need "{prefix}/".')
+    return hints
+
+
+PATHS: Final = (
+    Path(
+        "explain",
+        fields={
+            "path": Text("API path of the request, below /v1/.", required=True, max_length=PATH_CHARACTERS_MAX),
+            "operation": Text("Operation of the request; write is create and update.", "read", choices=_OPERATIONS),
+            "parameters": Map("Parameters of the request, for rules that constrain them.", secret=True),
+            "wrap_ttl": Duration("TTL of the request's response wrapping."),
+            "token": Text("Explain for this token. Needs sudo.", secret=True),
+            "accessor": Text("Explain for the token with this accessor. Needs sudo."),
+            "policies": StringList("Explain for a token with these policies. Needs sudo."),
+            "entity_id": Text("Explain for a token of this entity. Needs sudo."),
+            "remote_address": Text("Client address to check against the token's bound CIDRs. Needs sudo."),
+            "proposed_policies": Map(
+                "Policy texts by name, which replace or join the token's policies for this request only.",
+                max_items=PROPOSED_POLICIES_MAX,
+                max_length=BULK_LENGTH_MAX,
+            ),
+        },
+        update=explain_request,
+        any_token=True,
+        where=Where.ANY,
+        body_bytes_max=BODY_BYTES_MAX,
+        answer={
+            "path": Text("The path as policies see it."),
+            "operation": Text("The operation that was explained."),
+            "allowed": Bool("Whether the request is allowed."),
+            "reason": Text("Why it is allowed or denied.", choices=tuple(reason.value for reason in Reason)),
+            "summary": Text("The decision and its reason as a sentence."),
+            "policies": StringList("The policies that were evaluated."),
+            "operations": Map("The decision by operation; for a write, both create and update."),
+            "capabilities": StringList("The capabilities of the deciding rules."),
+            "missing_capabilities": StringList("The capabilities that the request needs in addition."),
+            "rules": AnyValue("The deciding rules, each with policy, line, path, resolved_path and capabilities."),
+            "overridden_rules": AnyValue("The other rules that match the path."),
+            "skipped_rules": AnyValue("Rules that have expired, or whose template has no usable value."),
+            "constraint": AnyValue("The name and parameter of the violated constraint, or null."),
+            "suggested_rule": Text("A rule in HCL that allows the request and changes no other decision."),
+            "hints": StringList("Likely mistakes in the path or the policies."),
+        },
+        help="Explain why a request is allowed or denied.",
+        description="Any token may explain its own requests unless a policy denies this path. The response does not "
+        "depend on whether a secret exists.",
+    ),
+)

@@ -1,0 +1,22 @@
+"""Scheduling of the long scans that requests start, so that they do not delay other requests."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+
+class ScanScheduler:
+    """Runs at most one slice of work per event loop iteration, however many scans are in progress."""
+
+    def __init__(self) -> None:
+        """Start with no scan in progress."""
+        self._lock = asyncio.Lock()
+
+    @asynccontextmanager
+    async def run_slice(self, idle_factor: float = 0.0) -> AsyncIterator[None]:
+        """Wait for a turn, run the synchronous block, then idle for `idle_factor` times its duration."""
+        async with self._lock:
+            start = time.perf_counter()
+            yield
+            await asyncio.sleep((time.perf_counter() - start) * idle_factor)

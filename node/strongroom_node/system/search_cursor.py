@@ -1,0 +1,42 @@
+"""The cursors of `sys/search`.
+
+A scan may stop at a name that the caller must not see. A cursor is therefore encrypted with AES-SIV (RFC 5297), and the
+name is padded so that its length is hidden too. The query is the associated data: a caller who could reuse a cursor
+with other folders could find its position by bisection.
+"""
+
+import base64
+import binascii
+from typing import Final, NamedTuple
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESSIV
+
+from strongroom_node.sdk.errors import BadRequest
+
+KEY_PURPOSE: Final = b"strongroom search cursor 1"
+
+_NAME_BYTES: Final = 512
+"""Longer than any storage key. No key contains NUL, which is the padding."""
+
+
+class Position(NamedTuple):
+    """The last name that a scan has covered, relative to its mount."""
+
+    mount: str = ""
+    name: str = ""
+
+
+def encrypt_cursor(key: bytes, query: bytes, position: Position) -> str:
+    """Return the cursor that continues `query` after a position."""
+    plaintext = position.name.encode().ljust(_NAME_BYTES, b"\0") + position.mount.encode()
+    return base64.urlsafe_b64encode(AESSIV(key).encrypt(plaintext, [query])).decode()
+
+
+def decrypt_cursor(key: bytes, query: bytes, cursor: str) -> Position:
+    """Return a cursor's position. Raises BadRequest."""
+    try:
+        plaintext = AESSIV(key).decrypt(base64.urlsafe_b64decode(cursor), [query])
+    except (InvalidTag, binascii.Error, ValueError):
+        raise BadRequest("after is not a cursor of this search with this token; start the search again") from None
+    return Position(plaintext[_NAME_BYTES:].decode(), plaintext[:_NAME_BYTES].rstrip(b"\0").decode())

@@ -1,0 +1,28 @@
+"""Authorization for the paths that every valid token may use unless a policy denies them."""
+
+from strongroom_node.core.parts import Parts
+from strongroom_node.policy import capability
+from strongroom_node.policy.acl import ACL
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, PolicyDenied
+from strongroom_node.sdk.request import Operation, Request
+
+
+async def authorize_self_service(parts: Parts, request: Request) -> ACL:
+    """Return the caller's ACL. Raises PolicyDenied if a rule has `deny` for the request's path.
+
+    The pipeline does not count a use on such paths, so a limited-use token could call them forever and is rejected.
+    """
+    if request.auth is None:
+        raise PermissionDenied
+    if request.auth.num_uses:
+        raise BadRequest(f"a token with limited uses cannot call {request.path}")
+    acl = await parts.rights.read(request.auth, request.identity_policies)
+    if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
+        raise deny_request(request)
+    return acl
+
+
+def deny_request(request: Request) -> PolicyDenied:
+    """Mark a request as denied for the audit log, and return the error to raise."""
+    request.is_allowed = False
+    return PolicyDenied()

@@ -1,0 +1,170 @@
+"""`sys/search` returns each visible match once, and nothing about hidden names."""
+
+import asyncio
+import base64
+import itertools
+import random
+
+import pytest
+from support.acl_oracle import oracle_capabilities, oracle_deciding_pattern
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.system import search as search_module
+
+
+async def search(node, token="root", **query):
+    return (await node.ask("update", "sys/search", token, **query)).data
+
+
+async def search_pages(node, token="root", **query):
+    pages = [await search(node, token, **query)]
+    while pages[-1]["next"]:
+        pages.append(await search(node, token, after=pages[-1]["next"], **query))
+    return pages
+
+
+async def find_paths(node, token="root", **query):
+    return [result["path"] for page in await search_pages(node, token, **query) for result in page["results"]]
+
+
+async def write_v1_secrets(node, names):
+    await node.ask("update", "sys/mounts/v1", type="kv")
+    with node.core.parts.router.find("v1/").engine.view.transaction() as tx:
+        for name in names:
+            tx.put(f"unversioned/{name}", b'{"k":"v"}')
+    await tx.commit()
+
+
+async def test_finds_words_in_both_versions_and_never_values(node):
+    await write_v1_secrets(node, ["prod/Stripe_hook", "prod/other"])
+    await node.ask("update", "secret/data/shop/stripe-key", data={"k": "v"})
+    await node.ask("update", "secret/data/shop/db", data={"stripe": "stripe"})
+    await node.ask("delete", "secret/data/shop/stripe-key")
+    versioned, plain = (await search(node, text="STRIPE"))["results"]
+    assert versioned == {
+        "path": "secret/shop/stripe-key",
+        "mount": "secret/",
+        "name": "shop/stripe-key",
+        "kv_version": 2,
+        "version": 1,
+        "updated_time": "2023-11-14T22:13:20Z",
+        "deleted": True,
+    }
+    assert (plain["path"], plain["kv_version"], plain["version"]) == ("v1/prod/Stripe_hook", 1, None)
+    assert await find_paths(node, text="key shop") == ["secret/shop/stripe-key"]
+    assert await find_paths(node, path="/v1/prod", limit=1) == ["v1/prod/Stripe_hook", "v1/prod/other"]
+    assert await find_paths(node, path="v1/" + "x" * 600) == []
+
+
+async def test_finds_secrets_of_an_unfinished_upgrade(node):
+    await write_v1_secrets(node, ["a", "b"])
+    await node.ask("update", "sys/mounts/v1/tune", options={"version": "2"})
+    assert await find_paths(node, path="v1") == ["v1/a", "v1/b"]
+
+
+async def test_metadata_is_neither_shown_nor_matched_without_read(node):
+    await node.ask("update", "secret/data/a", data={"k": "v"})
+    await node.ask("update", "secret/metadata/a", custom_metadata={"owner": "payments"})
+    await node.policy("list", 'path "secret/metadata/*" { capabilities = ["list"] }')
+    token = await node.token("list")
+    assert await find_paths(node, where={"owner": "payments"}) == ["secret/a"]
+    assert await find_paths(node, where={"owner": "other"}) == []
+    assert await find_paths(node, token, where={"owner": "payments"}) == []
+    assert [(result["name"], result["version"]) for result in (await search(node, token))["results"]] == [("a", None)]
+
+
+def is_visible(rules, read_paths, folder):
+    """Apply the documented rule with the independent ACL model."""
+    readable = [oracle_capabilities(rules.items(), path, is_list=False) for path in read_paths]
+    is_denied = any(rules.get(oracle_deciding_pattern(rules.items(), path, False)) == {"deny"} for path in read_paths)
+    return not is_denied and (
+        any("read" in names for names in readable) or "list" in oracle_capabilities(rules.items(), folder)
+    )
+
+
+async def test_random_policies_show_exactly_the_visible_names(node, monkeypatch):
+    monkeypatch.setattr(search_module, "SLICE_NAMES", 3)  # so that hidden folders are skipped
+    names = sorted("/".join(parts) for depth in (1, 2, 3) for parts in itertools.product("ab", repeat=depth))
+    await write_v1_secrets(node, names)
+    for name in names:
+        await node.ask("update", f"secret/data/{name}", data={"k": "v"})
+    generator, token, visible_total = random.Random(2), await node.token("random"), 0
+    for _ in range(500):
+        rules = {}
+        for _ in range(generator.randint(1, 6)):
+            start = generator.choice(["v1", "secret/data", "secret/metadata", "secret/+"])
+            pattern = "/".join([start, *generator.choices("ab+", k=generator.randint(0, 2))])
+            pattern = (pattern + generator.choice(["", "/", "*", "/*", "/*"])).replace("+*", "*")
+            rules[pattern] = {generator.choice(["read", "list", "list", "update", "deny"])}
+        await node.policy("random", "".join(f'path "{p}" {{ capabilities = ["{c}"] }}\n' for p, (c,) in rules.items()))
+        folders = {name: name[: name.rfind("/") + 1] for name in names}
+        expected = [
+            f"secret/{name}"
+            for name in names
+            if is_visible(rules, [f"secret/data/{name}", f"secret/metadata/{name}"], f"secret/metadata/{folders[name]}")
+        ] + [f"v1/{name}" for name in names if is_visible(rules, [f"v1/{name}"], f"v1/{folders[name]}")]
+        assert await find_paths(node, token, limit=generator.randint(2, 20)) == expected, rules
+        visible_total += len(expected)
+    assert visible_total > 1000
+
+
+@pytest.mark.parametrize("limit", [1, 2, 3])
+async def test_pages_and_cursors_do_not_depend_on_hidden_secrets(node, limit):
+    await node.policy("app", 'path "secret/data/+/open" { capabilities = ["read"] }')
+    token = await node.token("app")
+    for name in ("b/open", "d/open"):
+        await node.ask("update", f"secret/data/{name}", data={"k": "v"})
+    before = await search_pages(node, token, limit=limit)
+    await write_v1_secrets(node, ["open"])
+    for name in ("a/hidden", "b/open2", "c/hidden", "e/hidden"):
+        await node.ask("update", f"secret/data/{name}", data={"k": "v"})
+    assert await search_pages(node, token, limit=limit) == before
+
+
+@pytest.fixture
+async def ticks(node):
+    """Advance the clock by 0.1 s whenever another task gets a turn, and count those turns."""
+    turns = []
+
+    async def tick():
+        while True:
+            node.time += 0.1
+            turns.append(node.time)
+            await asyncio.sleep(0)
+
+    task = asyncio.create_task(tick())
+    yield turns
+    task.cancel()
+
+
+async def test_large_scan_yields_stops_at_its_deadline_and_returns_each_match_once(node, ticks):
+    names = sorted(f"folder{number % 7}/name{number}" for number in range(10_000))
+    await write_v1_secrets(node, names)
+    start = node.time
+    first = await search(node, text="77", limit=1000)
+    assert first["next"]
+    assert search_module.DEADLINE_SECONDS <= node.time - start < search_module.DEADLINE_SECONDS + 1
+    ticks.clear()
+    assert await find_paths(node, text="77", limit=1000) == [f"v1/{name}" for name in names if "77" in name]
+    assert len(ticks) >= len(names) // search_module.SLICE_NAMES
+
+
+@pytest.mark.usefixtures("ticks")
+async def test_cursor_at_a_hidden_name_is_opaque_and_bound_to_its_search(node):
+    await write_v1_secrets(node, [*(f"hidden{'x' * (number // 500)}{number}" for number in range(8000)), "z/open"])
+    await node.policy("app", 'path "v1/+/open" { capabilities = ["read"] }')
+    token = await node.token("app")
+    *empty, last = await search_pages(node, token)
+    assert len(empty) > 1
+    assert [result["path"] for result in last["results"]] == ["v1/z/open"]
+    assert len({len(page["next"]) for page in empty}) == 1
+    assert not any(b"hidden" in base64.urlsafe_b64decode(page["next"]) for page in empty)
+    for caller, query in ((token, {"path": "v1/z"}), (await node.token("app"), {})):
+        assert isinstance(
+            await node.refusal("update", "sys/search", caller, after=empty[0]["next"], **query), BadRequest
+        )
+
+
+@pytest.mark.parametrize("body", [{"limit": 0}, {"limit": 1001}, {"after": "x"}, {"after": "ü"}, {"path": "a\0"}])
+async def test_invalid_requests_are_rejected(node, body):
+    assert isinstance(await node.refusal("update", "sys/search", **body), BadRequest)
