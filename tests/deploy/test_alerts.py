@@ -23,12 +23,12 @@ def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, datab
 
     def see(*wanted, seconds=60):
         try:
-            nodes.wait(lambda: prometheus.alerts == set(wanted), "alerts", seconds)
+            nodes.eventually(lambda: prometheus.alerts == set(wanted), "alerts", seconds)
         except AssertionError:
             raise AssertionError(f"wanted {wanted}, and there are {prometheus.alerts}") from None
 
     try:
-        nodes.found(3)
+        nodes.found()
         prometheus = Prometheus(nodes, tmp_path)
         see("StrongroomBackupMissing", "StrongroomCertificateEnds")
 
@@ -44,17 +44,17 @@ def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, datab
         see("StrongroomCertificateEnds")
 
         nodes.issue(days=90)
-        for node in nodes.nodes:
+        for node in nodes:
             node.process.send_signal(signal.SIGHUP)
         see()
 
         first, second = nodes.standbys()
-        first.stop()
+        nodes.stop(first)
         see("StrongroomNodeDown", "StrongroomNoFailureTolerance")
-        second.stop()
+        nodes.stop(second)
         see("StrongroomNodeDown", "StrongroomNoActiveNode")
         for node in (first, second):
-            node.start()
+            nodes.start(node)
         see()
 
         device = {"type": "socket", "options": {"address": f"127.0.0.1:{free_port()}", "skip_test": "true"}}
@@ -66,8 +66,8 @@ def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, datab
 
         assert first.ask("PUT", "sys/seal").status == 204
         see("StrongroomNodeSealed", "StrongroomNoFailureTolerance")
-        first.stop()
-        first.start()
+        nodes.stop(first)
+        nodes.start(first)
         see()
 
         with small_disk(second) as disk:
@@ -85,8 +85,8 @@ def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, datab
             for _ in range(5):
                 before = nodes.leader()
                 assert before.ask("PUT", "sys/step-down").status == 204
-                nodes.wait(lambda before=before: nodes.leader() is not before, "another one leads")
-            nodes.wait(lambda: "StrongroomElections" in prometheus.firing, "the alert of many elections")
+                nodes.eventually(lambda before=before: nodes.leader() is not before, "another one leads")
+            nodes.eventually(lambda: "StrongroomElections" in prometheus.firing, "the alert of many elections")
 
         panels = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
 
@@ -99,7 +99,9 @@ def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, datab
             }
 
         # There are neither devices nor databases here. Who has just become active has still to look at the others.
-        nodes.wait(lambda: empty() <= {"Audit devices behind", "Systems outside that answer"}, "every panel has lines")
+        nodes.eventually(
+            lambda: empty() <= {"Audit devices behind", "Systems outside that answer"}, "every panel has lines"
+        )
     finally:
         if prometheus is not None:
             stop(prometheus.process)

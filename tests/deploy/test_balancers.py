@@ -109,22 +109,22 @@ def test_a_rolling_restart_fails_no_request(tmp_path, make):
     port = free_port()
     process = None
     try:
-        nodes.found(3)
+        nodes.found()
         found, command, check = make(nodes, tmp_path, port)
         done = subprocess.run(check, env=found.environment, check=False, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
         with (tmp_path / "balancer.log").open("wb") as log:
             process = subprocess.Popen(command, env=found.environment, stdout=log, stderr=log)
-        nodes.wait(lambda: is_open(port) or process.poll() is not None, "the balancer listens")
+        nodes.eventually(lambda: is_open(port) or process.poll() is not None, "the balancer listens")
         assert process.poll() is None, (tmp_path / "balancer.log").read_text()
         with Clients(port, nodes) as clients:
-            nodes.wait(lambda: len(clients.greeted) == CLIENTS, "all clients are served")
+            nodes.eventually(lambda: len(clients.greeted) == CLIENTS, "all clients are served")
             leader = nodes.leader()
-            for node in [*(each for each in nodes.nodes if each is not leader), leader]:
-                node.stop()
-                node.start()
+            for node in [*(each for each in nodes if each is not leader), leader]:
+                nodes.stop(node)
+                nodes.start(node)
                 nodes.unseal(node)
-                nodes.wait(
+                nodes.eventually(
                     lambda: nodes.leader().ask("GET", "sys/storage/raft/autopilot/state").data["healthy"], "healthy"
                 )
         count = clients.count

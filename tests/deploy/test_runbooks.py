@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import shutil
 import signal
 import struct
 import subprocess
@@ -45,7 +44,7 @@ class AgingNodes(WatchedNodes):
 
     def __init__(self, folder, more):
         super().__init__(folder)
-        self.more = more
+        self.seal = more
         self._clock = folder / "clock"
         self._seconds = 0
         self.age(0)
@@ -61,10 +60,6 @@ class AgingNodes(WatchedNodes):
         with self._clock.open("r+b" if self._clock.exists() else "wb") as file:
             file.write(struct.pack("=qq", self._seconds, self._seconds))
 
-    def joiner(self):
-        """A standby that finds the others also with an empty folder; the first node's file names none."""
-        return next(node for node in self.standbys() if node is not self.nodes[0])
-
 
 class Runbook:
     """The page of an alert: only what stands there is typed, with the rights that the pages ask for."""
@@ -77,17 +72,17 @@ class Runbook:
         policy = re.search(r"```hcl\n(.*?)```", (RUNBOOKS / "README.md").read_text(), re.DOTALL)[1]
         assert nodes.leader().ask("PUT", "sys/policies/acl/on-call", {"policy": policy}).status == 204
         made = nodes.leader().ask("POST", "auth/token/create", {"policies": ["on-call"], "period": "800h"})
-        self._token = made.json["auth"]["client_token"]
+        self._token = made.body["auth"]["client_token"]
 
     @property
     def is_needed(self):
         return self._alert in self._prometheus.firing
 
     def comes(self):
-        self._nodes.wait(lambda: self.is_needed, f"{self._alert} comes")
+        self._nodes.eventually(lambda: self.is_needed, f"{self._alert} comes")
 
     def ends(self):
-        self._nodes.wait(lambda: not self.is_needed, f"{self._alert} ends")
+        self._nodes.eventually(lambda: not self.is_needed, f"{self._alert} ends")
 
     def look(self, node, words):
         """What `journalctl -g` finds."""
@@ -130,9 +125,9 @@ def watched(tmp_path, keys):
         pytest.skip(f"NOT TESTED: {reason}")
     prometheus = None
     try:
-        nodes.found(3)
+        nodes.found()
         prometheus = Prometheus(nodes, tmp_path)
-        nodes.wait(lambda: prometheus.has("vault_core_active == 1"), "Prometheus looks")
+        nodes.eventually(lambda: prometheus.has("vault_core_active == 1"), "Prometheus looks")
         yield nodes, prometheus
     finally:
         if prometheus is not None:
@@ -145,7 +140,7 @@ def seal_away(nodes, runbook, keys):
     node = nodes.leader()
     keys.stop()
     nodes.age(HOUR // 4)
-    nodes.wait(lambda: "seal is not healthy" in node.log, "the node looks at its seal")
+    nodes.eventually(lambda: "seal is not healthy" in node.log, "the node looks at its seal")
     assert not runbook.is_needed
     nodes.age(HOUR)
     runbook.comes()
@@ -154,18 +149,19 @@ def seal_away(nodes, runbook, keys):
     nodes.age(HOUR // 4)
     runbook.ends()
 
-    token = re.search(r'token +=+ "(.*)"', nodes.more)[1]
+    token = re.search(r'token +=+ "(.*)"', nodes.seal)[1]
     keys.ask("POST", "auth/token/revoke", {"token": token})
     nodes.age(HOUR // 4)
-    nodes.wait(lambda: node.log.count("seal is not healthy") > 1, "the node looks at its seal")
+    nodes.eventually(lambda: node.log.count("seal is not healthy") > 1, "the node looks at its seal")
     nodes.age(HOUR)
     runbook.comes()
     new = keys.make_token("unseal")
+    nodes.seal = nodes.seal.replace(token, new)
     for node in (*nodes.standbys(), nodes.leader()):
         file = node.folder / "server.hcl"
         file.write_text(file.read_text().replace(token, new))
         node.process.send_signal(signal.SIGHUP)
-        nodes.wait(lambda node=node: "staged seal adopted" in node.log, "the node uses the new token")
+        nodes.eventually(lambda node=node: "staged seal adopted" in node.log, "the node uses the new token")
     runbook.ends()
 
 
@@ -176,7 +172,7 @@ def secrets_not_revoked(nodes, runbook, database):
     execute(database, "ALTER ROLE engine NOCREATEROLE")
     for number in range(ATTEMPTS_MAX):
         nodes.age(HOUR)
-        nodes.wait(lambda: sum(node.log.count("leases not revoked") for node in nodes.nodes) > number, "an attempt")
+        nodes.eventually(lambda: sum(node.log.count("leases not revoked") for node in nodes) > number, "an attempt")
     runbook.comes()
     runbook.look(nodes.leader(), "leases not revoked")
     assert lease in runbook.type(nodes.leader(), "strongroom read sys/leases type=irrevocable")
@@ -195,13 +191,15 @@ def execute(database, statement):
 
 def audit_refuses(nodes, runbook):
     """A device takes nothing, and what it leaves to a node has no space there."""
-    node = nodes.joiner()
+    node = nodes.standbys()[0]
     with small_disk(node) as disk:
         device = {"type": "socket", "options": {"address": f"127.0.0.1:{free_port()}", "skip_test": "true"}}
         assert nodes.leader().ask("PUT", "sys/audit/dead", device).status == 204
         disk.fill(left_bytes=200 << 20)
         large = {"input": "", **{f"{number:0200d}": "" for number in range(5000)}}  # names stand in the record
-        nodes.wait(lambda: node.ask("POST", "sys/tools/hash/sha2-256", large).status == 500, "requests are refused")
+        nodes.eventually(
+            lambda: node.ask("POST", "sys/tools/hash/sha2-256", large).status == 500, "requests are refused"
+        )
         runbook.comes()
         runbook.look(node, "audit records cannot be kept")
         runbook.type(nodes.leader(), "strongroom audit disable PATH", PATH="dead")
@@ -211,9 +209,9 @@ def audit_refuses(nodes, runbook):
 
 def rejoin(node):
     """Start a node whose folder is empty."""
-    node.start()
+    node.cluster.start(node)
     node.cluster.unseal(node)
-    node.cluster.wait(lambda: node.name in node.cluster.voters(), f"{node.name} is a voter again")
+    node.cluster.eventually(lambda: node.name in node.cluster.voters(), f"{node.name} is a voter again")
 
 
 def slow(nodes, runbook):
@@ -241,16 +239,15 @@ def slow(nodes, runbook):
 
 def strangers(nodes, runbook):
     """A node is removed while it is down, and started again."""
-    node = nodes.joiner()
-    node.stop()
+    node = nodes.standbys()[0]
+    nodes.stop(node)
     assert nodes.leader().ask("POST", "sys/storage/raft/remove-peer", {"server_id": node.name}).status == 204
-    node.start()
+    nodes.start(node)
     runbook.comes()
     runbook.look(nodes.leader(), "refused")
-    node.stop()
+    nodes.stop(node)
     runbook.ends()
-    shutil.rmtree(node.data)
-    node.data.mkdir(mode=0o700)
+    nodes.wipe(node)
     rejoin(node)
 
 

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.nodes import running_nodes
+from support.kv_cluster import running_kv_cluster
 from support.server import BINARY, clean_environment
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
@@ -69,8 +69,8 @@ def test_a_backup_is_saved_checked_copied_and_dated(tmp_path):
     os.utime(old, (0, 0))
     (folder / "unrelated.txt").write_text("")
     os.utime(folder / "unrelated.txt", (0, 0))
-    with running_nodes(tmp_path / "nodes", 1) as nodes:
-        (node,) = nodes.nodes
+    with running_kv_cluster(tmp_path / "nodes", 1) as nodes:
+        (node,) = nodes
         assert node.ask("PUT", "sys/policies/acl/backup", {"policy": policy}).status == 204
         assert node.ask("POST", "sys/auth/approle", {"type": "approle"}).status == 204
         assert node.ask("POST", "auth/approle/role/backup", {"token_policies": ["backup"]}).status == 204

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.cluster import PATIENT
-from support.nodes import STATIC_SEAL, Nodes, running_nodes
+from support.cluster import PATIENT, STATIC_SEAL
+from support.kv_cluster import KVCluster, running_kv_cluster
 from support.server import BINARY, clean_environment
 
 from strongroom_cluster.formats import NEWEST
@@ -25,7 +25,7 @@ SNAPSHOT = "sys/storage/raft/snapshot"
 
 @pytest.fixture(scope="module")
 def trio(tmp_path_factory: pytest.TempPathFactory):
-    with running_nodes(tmp_path_factory.mktemp("trio"), 3, environment=PATIENT) as nodes:
+    with running_kv_cluster(tmp_path_factory.mktemp("trio"), 3, environment=PATIENT) as nodes:
         yield nodes
 
 
@@ -33,7 +33,7 @@ def save(node) -> bytes:
     answer = node.ask("GET", SNAPSHOT)
     assert answer.status == 200, answer
     assert answer.headers["Content-Type"] == "application/gzip"
-    return answer.body
+    return answer.raw
 
 
 def meta(archive: bytes) -> dict:
@@ -41,32 +41,32 @@ def meta(archive: bytes) -> dict:
         return json.load(opened.extractfile("meta.json"))
 
 
-def test_any_node_saves_and_all_have_what_is_restored(trio: Nodes) -> None:
+def test_any_node_saves_and_all_have_what_is_restored(trio: KVCluster) -> None:
     leader = trio.leader()
     leader.put("a", value="saved")
-    old = leader.ask("POST", "auth/token/create", {"policies": ["root"]}).json["auth"]["client_token"]
-    archives = [save(node) for node in trio.nodes]
+    old = leader.ask("POST", "auth/token/create", {"policies": ["root"]}).body["auth"]["client_token"]
+    archives = [save(node) for node in trio]
     assert all(meta(archive)["configuration"]["servers"] for archive in archives)
     leader.put("a", value="later")
     leader.put("b", value="later")
-    newer = leader.ask("POST", "auth/token/create", {"policies": ["root"]}).json["auth"]["client_token"]
+    newer = leader.ask("POST", "auth/token/create", {"policies": ["root"]}).body["auth"]["client_token"]
     leader.ask("POST", "sys/mounts/more", {"type": "kv"})
     for archive in archives:
         answer = trio.leader().ask("PUT", SNAPSHOT, archive)
-        assert (answer.status, answer.body) == (204, b"")
-        for node in trio.nodes:
+        assert (answer.status, answer.raw) == (204, b"")
+        for node in trio:
             assert node.get("a") == {"value": "saved"}
             assert node.get("b") is None
             assert node.get("a", token=old) == {"value": "saved"}
             assert node.ask("GET", "kv/data/a", token=newer).status == 403
             assert node.ask("GET", "more/x").status == 404
-        assert not any(node.is_sealed for node in trio.nodes)
+        assert not any(node.is_sealed for node in trio)
     trio.leader().put("a", value="after")
-    assert {node.get("a")["value"] for node in trio.nodes} == {"after"}
-    assert trio.voters() == {node.name for node in trio.nodes}
+    assert {node.get("a")["value"] for node in trio} == {"after"}
+    assert trio.voters() == {node.name for node in trio}
 
 
-def test_who_watches_sees_what_happens_at_other_nodes(trio: Nodes) -> None:
+def test_who_watches_sees_what_happens_at_other_nodes(trio: KVCluster) -> None:
     """A write at the leader, a snapshot that is restored, a leader that steps down."""
     leader = trio.leader()
     leader.put("watched", value="1")
@@ -90,12 +90,12 @@ def test_who_watches_sees_what_happens_at_other_nodes(trio: Nodes) -> None:
         (answer,) = answers([waiting])
         return answer["changed"]["kv/data/watched"] if "ended" not in answer else index(node, watch(node, known), known)
 
-    (known,) = {index(node, watch(node, None), None) for node in trio.nodes}
-    waiting = [watch(node, known) for node in trio.nodes]
+    (known,) = {index(node, watch(node, None), None) for node in trio}
+    waiting = [watch(node, known) for node in trio]
     leader.put("watched", value="2")
-    (newer,) = {index(node, one, known) for node, one in zip(trio.nodes, waiting, strict=True)}
+    (newer,) = {index(node, one, known) for node, one in zip(trio, waiting, strict=True)}
     assert newer > known
-    waiting = [watch(node, newer) for node in trio.nodes]
+    waiting = [watch(node, newer) for node in trio]
     assert leader.ask("PUT", SNAPSHOT, archive).status == 204
     assert all("ended" in one or one["changed"] for one in answers(waiting))
     leader = trio.leader()
@@ -105,48 +105,48 @@ def test_who_watches_sees_what_happens_at_other_nodes(trio: Nodes) -> None:
     assert answers(waiting) == [{"changed": {}, "refused": {}, "ended": "this node is active no more; ask again"}]
 
 
-def test_a_standby_sends_restores_to_the_active_node(trio: Nodes) -> None:
+def test_a_standby_sends_restores_to_the_active_node(trio: KVCluster) -> None:
     leader, standby = trio.leader(), trio.standbys()[0]
     archive = save(standby)
     answer = standby.ask("PUT", SNAPSHOT, archive)
     assert answer.status == 307
     assert answer.headers["Location"] == f"{leader.address}/v1/{SNAPSHOT}"
-    large = standby.ask("PUT", SNAPSHOT, io.BytesIO(bytes(64 << 20)), **{"Content-Length": str(64 << 20)})
+    large = standby.ask("PUT", SNAPSHOT, io.BytesIO(bytes(64 << 20)), headers={"Content-Length": str(64 << 20)})
     assert large.status == 307
 
 
-def test_who_may_not_is_refused_before_the_body(trio: Nodes) -> None:
-    for node in trio.nodes:
+def test_who_may_not_is_refused_before_the_body(trio: KVCluster) -> None:
+    for node in trio:
         for token in ("", "hvs.unknown"):
             size = str(1 << 40)
-            answer = node.ask("PUT", SNAPSHOT, io.BytesIO(b"x"), token=token, **{"Content-Length": size})
+            answer = node.ask("PUT", SNAPSHOT, io.BytesIO(b"x"), token=token, headers={"Content-Length": size})
             assert answer.status == 403
         assert node.ask("GET", SNAPSHOT, token="").status == 403
     leader = trio.leader()
     leader.ask("POST", "sys/policies/acl/saver", {"policy": f'path "{SNAPSHOT}" {{ capabilities = ["read"] }}'})
-    saver = leader.ask("POST", "auth/token/create", {"policies": ["saver"]}).json["auth"]["client_token"]
+    saver = leader.ask("POST", "auth/token/create", {"policies": ["saver"]}).body["auth"]["client_token"]
     archive = save(leader)
     assert leader.ask("GET", SNAPSHOT, token=saver).status == 200
     assert leader.ask("PUT", SNAPSHOT, archive, token=saver).status == 403
     assert leader.ask("PUT", f"{SNAPSHOT}-force", archive, token=saver).status == 403
 
 
-def test_other_paths_stay_bounded(trio: Nodes) -> None:
+def test_other_paths_stay_bounded(trio: KVCluster) -> None:
     leader = trio.leader()
     for path in ("kv/data/a", f"{SNAPSHOT}/x", "sys/storage/raft/%73napshot"):
         size = str(1 << 40)
-        assert leader.ask("PUT", path, io.BytesIO(b"x"), **{"Content-Length": size}).status == 413
+        assert leader.ask("PUT", path, io.BytesIO(b"x"), headers={"Content-Length": size}).status == 413
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b"no snapshot", b"\x1f\x8b" + bytes(100)])
-def test_what_is_no_snapshot_is_refused(trio: Nodes, body: bytes) -> None:
+def test_what_is_no_snapshot_is_refused(trio: KVCluster, body: bytes) -> None:
     for path in (SNAPSHOT, f"{SNAPSHOT}-force"):
         answer = trio.leader().ask("PUT", path, body)
         assert answer.status == 400, answer
         assert answer.errors
 
 
-def test_an_edited_snapshot_is_refused_and_nothing_changes(trio: Nodes) -> None:
+def test_an_edited_snapshot_is_refused_and_nothing_changes(trio: KVCluster) -> None:
     leader = trio.leader()
     leader.put("edited", value="before")
     archive = save(leader)
@@ -160,12 +160,12 @@ def test_an_edited_snapshot_is_refused_and_nothing_changes(trio: Nodes) -> None:
     assert not list(leader.data.glob("staged/*"))
 
 
-def test_a_snapshot_of_another_cluster_needs_force(trio: Nodes, tmp_path: Path) -> None:
+def test_a_snapshot_of_another_cluster_needs_force(trio: KVCluster, tmp_path: Path) -> None:
     """And onto another one with force: members stay, nodes are sealed, and the shares of the snapshot open them."""
     first = trio.leader()
     first.put("moved", value="from the first")
     archive = save(first)
-    with running_nodes(tmp_path / "other", 3) as other:
+    with running_kv_cluster(tmp_path / "other", 3) as other:
         leader = other.leader()
         leader.put("moved", value="of the other")
         answer = leader.ask("PUT", SNAPSHOT, archive)
@@ -173,24 +173,24 @@ def test_a_snapshot_of_another_cluster_needs_force(trio: Nodes, tmp_path: Path) 
         assert "snapshot-force" in answer.errors
         assert leader.get("moved") == {"value": "of the other"}
         assert leader.ask("PUT", f"{SNAPSHOT}-force", archive).status == 204
-        other.wait(lambda: all(node.is_sealed for node in other.nodes), "all are sealed")
+        other.eventually(lambda: all(node.is_sealed for node in other), "all are sealed")
         assert leader.ask("GET", "kv/data/moved").status == 503
-        old = other.share
-        other.token, other.share = trio.token, trio.share
+        old = other.shares[0]
+        other.token, other.shares[0] = trio.token, trio.shares[0]
         assert leader.ask("PUT", "sys/unseal", {"key": old}, token="").status == 400
-        for node in other.nodes:
+        for node in other:
             other.unseal(node)
-        other.wait(lambda: other.leader() is not None, "one is active again")
-        for node in other.nodes:
+        other.eventually(lambda: other.leader() is not None, "one is active again")
+        for node in other:
             assert node.get("moved") == {"value": "from the first"}
-        assert other.voters() == {node.name for node in other.nodes}
+        assert other.voters() == {node.name for node in other}
         other.leader().put("moved", value="after")
-        assert {node.get("moved")["value"] for node in other.nodes} == {"after"}
+        assert {node.get("moved")["value"] for node in other} == {"after"}
         # Restarted, they are still that cluster.
-        for node in other.nodes:
-            node.stop()
-        for node in other.nodes:
-            node.start()
+        for node in other:
+            other.stop(node)
+        for node in other:
+            other.start(node)
             other.unseal(node)
         assert other.leader().get("moved") == {"value": "after"}
     assert first.get("moved") == {"value": "from the first"}
@@ -198,27 +198,27 @@ def test_a_snapshot_of_another_cluster_needs_force(trio: Nodes, tmp_path: Path) 
 
 def static_seal(tmp_path: Path) -> str:
     (tmp_path / "seal.key").write_bytes(secrets.token_bytes(32))
-    return STATIC_SEAL.format(key=f"file://{tmp_path}/seal.key")
+    return STATIC_SEAL.replace("{key}", f"file://{tmp_path}/seal.key")
 
 
 @pytest.mark.slow
 def test_a_seal_that_opens_by_itself_opens_what_was_restored(tmp_path: Path) -> None:
     seal = static_seal(tmp_path)
-    with running_nodes(tmp_path / "a", 1, seal) as first, running_nodes(tmp_path / "b", 3, seal) as second:
+    with running_kv_cluster(tmp_path / "a", 1, seal) as first, running_kv_cluster(tmp_path / "b", 3, seal) as second:
         first.leader().put("moved", value="from a")
         archive = save(first.leader())
         leader = second.leader()
         assert leader.ask("PUT", SNAPSHOT, archive).status == 400
         assert leader.ask("PUT", f"{SNAPSHOT}-force", archive).status == 204
         second.token = first.token
-        second.wait(lambda: all(node.get("moved") == {"value": "from a"} for node in second.nodes), "all have it")
-        assert second.voters() == {node.name for node in second.nodes}
+        second.eventually(lambda: all(node.get("moved") == {"value": "from a"} for node in second), "all have it")
+        assert second.voters() == {node.name for node in second}
         second.leader().put("moved", value="after")
-        assert {node.get("moved")["value"] for node in second.nodes} == {"after"}
+        assert {node.get("moved")["value"] for node in second} == {"after"}
 
 
-def test_a_snapshot_of_another_seal_is_refused_even_with_force(trio: Nodes, tmp_path: Path) -> None:
-    with running_nodes(tmp_path / "c", 1, static_seal(tmp_path)) as other:
+def test_a_snapshot_of_another_seal_is_refused_even_with_force(trio: KVCluster, tmp_path: Path) -> None:
+    with running_kv_cluster(tmp_path / "c", 1, static_seal(tmp_path)) as other:
         archive = save(other.leader())
         answer = trio.leader().ask("PUT", f"{SNAPSHOT}-force", archive)
         assert answer.status == 400
@@ -226,32 +226,32 @@ def test_a_snapshot_of_another_seal_is_refused_even_with_force(trio: Nodes, tmp_
         answer = other.leader().ask("PUT", f"{SNAPSHOT}-force", save(trio.leader()))
         assert answer.status == 400
         (tmp_path / "d").mkdir()
-        with running_nodes(tmp_path / "d" / "n", 1, static_seal(tmp_path / "d")) as stranger:
+        with running_kv_cluster(tmp_path / "d" / "n", 1, static_seal(tmp_path / "d")) as stranger:
             answer = stranger.leader().ask("PUT", f"{SNAPSHOT}-force", archive)
             assert answer.status == 400
             assert "does not open" in answer.errors
         assert not trio.leader().is_sealed
 
 
-def test_before_a_rekey(trio: Nodes) -> None:
+def test_before_a_rekey(trio: KVCluster) -> None:
     leader = trio.leader()
     leader.put("rekeyed", value="before")
-    archive, share = save(leader), trio.share
-    begun = leader.ask("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}, token="").json
-    done = leader.ask("PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}, token="").json
-    trio.share = done["keys_base64"][0]
+    archive, share = save(leader), trio.shares[0]
+    begun = leader.ask("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}, token="").body
+    done = leader.ask("PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}, token="").body
+    trio.shares[0] = done["keys_base64"][0]
     leader.put("rekeyed", value="after")
     assert leader.ask("PUT", SNAPSHOT, archive).status == 400
     assert leader.ask("PUT", f"{SNAPSHOT}-force", archive).status == 204
-    trio.share = share
-    trio.wait(lambda: all(node.is_sealed for node in trio.nodes), "all are sealed")
-    for node in trio.nodes:
+    trio.shares[0] = share
+    trio.eventually(lambda: all(node.is_sealed for node in trio), "all are sealed")
+    for node in trio:
         trio.unseal(node)
     trio.leader()
-    trio.wait(lambda: all(node.get("rekeyed") == {"value": "before"} for node in trio.nodes), "all have it")
+    trio.eventually(lambda: all(node.get("rekeyed") == {"value": "before"} for node in trio), "all have it")
 
 
-def test_a_key_term_of_another_history(trio: Nodes) -> None:
+def test_a_key_term_of_another_history(trio: KVCluster) -> None:
     """Two rotations give two keys of one number; each snapshot brings its own."""
     leader = trio.leader()
     leader.put("term", value="base")
@@ -264,12 +264,12 @@ def test_a_key_term_of_another_history(trio: Nodes) -> None:
     leader.ask("PUT", "sys/rotate")
     leader.put("term", value="second")
     assert leader.ask("PUT", SNAPSHOT, first).status == 204
-    trio.wait(lambda: all(node.get("term") == {"value": "first"} for node in trio.nodes), "all read the first")
+    trio.eventually(lambda: all(node.get("term") == {"value": "first"} for node in trio), "all read the first")
     trio.leader().put("term", value="third")
-    assert {node.get("term")["value"] for node in trio.nodes} == {"third"}
+    assert {node.get("term")["value"] for node in trio} == {"third"}
 
 
-def test_hvac(trio: Nodes) -> None:
+def test_hvac(trio: KVCluster) -> None:
     import hvac
 
     leader = trio.leader()
@@ -292,15 +292,15 @@ def test_hvac(trio: Nodes) -> None:
     standby.adapter.close()
 
 
-def test_what_the_archive_tells(trio: Nodes) -> None:
+def test_what_the_archive_tells(trio: KVCluster) -> None:
     told = meta(save(trio.leader()))
     assert told["version"] == NEWEST, "all nodes read it"
     assert told["seal"] == {"type": "shamir", "shares": 1, "threshold": 1}
     assert told["keyring"]["term"] >= 1
     assert told["cluster_id"]
-    assert {server["node_id"] for server in told["configuration"]["servers"]} == {node.name for node in trio.nodes}
+    assert {server["node_id"] for server in told["configuration"]["servers"]} == {node.name for node in trio}
     text = json.dumps(told)
-    for secret in (trio.token, trio.share, base64.b64decode(trio.share).hex()):
+    for secret in (trio.token, trio.shares[0], base64.b64decode(trio.shares[0]).hex()):
         assert secret not in text
 
 
@@ -310,7 +310,7 @@ def numbered(node, folder: str) -> dict[int, str]:
     return {int(name): node.get(f"{folder}/{name}")["value"] for name in names}
 
 
-def test_saved_under_load_it_is_one_moment(trio: Nodes) -> None:
+def test_saved_under_load_it_is_one_moment(trio: KVCluster) -> None:
     """One writer counts up; whatever a snapshot holds of that is a beginning of it, and no acknowledged write is missing."""
     leader = trio.leader()
     done, stop = [-1], threading.Event()
@@ -324,8 +324,8 @@ def test_saved_under_load_it_is_one_moment(trio: Nodes) -> None:
     writer.start()
     try:
         archives = []
-        for node in (*trio.nodes, *trio.nodes):
-            trio.wait(lambda: done[0] >= 5 + 5 * len(archives), "writes go on")
+        for node in (*trio, *trio):
+            trio.eventually(lambda: done[0] >= 5 + 5 * len(archives), "writes go on")
             before = done[0]
             archives.append((before, save(node), done[0]))
     finally:
@@ -333,14 +333,14 @@ def test_saved_under_load_it_is_one_moment(trio: Nodes) -> None:
         writer.join(30)
     for before, archive, after in archives:
         assert trio.leader().ask("PUT", SNAPSHOT, archive).status == 204
-        for node in trio.nodes:
+        for node in trio:
             found = numbered(node, "count")
             assert sorted(found) == list(range(len(found)))
             assert all(found[number] == str(number) for number in found)
             assert before + 1 <= len(found) <= after + 2
 
 
-def test_two_restores_at_once(trio: Nodes) -> None:
+def test_two_restores_at_once(trio: KVCluster) -> None:
     leader = trio.leader()
     archives = []
     for name in ("one", "two"):
@@ -360,7 +360,7 @@ def test_two_restores_at_once(trio: Nodes) -> None:
         thread.join(60)
     assert 204 in outcomes.values()
     assert set(outcomes.values()) <= {204, 503}
-    seen = {node.get("which")["value"] for node in trio.nodes}
+    seen = {node.get("which")["value"] for node in trio}
     assert len(seen) == 1
     if outcomes[0] != outcomes[1]:
         assert seen == {"one" if outcomes[0] == 204 else "two"}
@@ -368,7 +368,7 @@ def test_two_restores_at_once(trio: Nodes) -> None:
 
 @pytest.mark.slow
 def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
-    with running_nodes(tmp_path / "cluster", 3) as nodes:
+    with running_kv_cluster(tmp_path / "cluster", 3) as nodes:
         leader = nodes.leader()
         for number in range(10):
             leader.put(f"filler/{number}", value=secrets.token_hex(200_000))
@@ -377,7 +377,7 @@ def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
         leader.put("k", value="later")
         gone = nodes.standbys()[0]
         late = nodes.add()
-        late.start()
+        nodes.start(late)
         outcomes = []
 
         def restore() -> None:
@@ -390,20 +390,22 @@ def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
         thread.join(60)
         assert outcomes == [204]
         if removed.status != 204:  # the log took nothing while the entry was on its way
-            nodes.wait(
+            nodes.eventually(
                 lambda: nodes.leader().ask("POST", "sys/storage/raft/remove-peer", {"server_id": gone.name}).status == 204,
                 "the node can be removed",
             )  # fmt: skip
-        gone.stop()
-        left = [node for node in nodes.nodes if node is not gone]
-        nodes.wait(lambda: nodes.voters() == {node.name for node in left}, "the new node votes")
-        nodes.wait(lambda: all(node.get("k") == {"value": "saved"} for node in left), "all have what was restored")
+        nodes.stop(gone)
+        left = [node for node in nodes if node is not gone]
+        nodes.eventually(lambda: nodes.voters() == {node.name for node in left}, "the new node votes")
+        nodes.eventually(
+            lambda: all(node.get("k") == {"value": "saved"} for node in left), "all have what was restored"
+        )
         assert len(numbered(late, "filler")) == 10
 
 
 def kill_amid_restore(folder: Path, delays: list[float]) -> None:
     """Whatever the moment: all nodes come to one of the two states, whole, and go on."""
-    with running_nodes(folder, 3) as nodes:
+    with running_kv_cluster(folder, 3) as nodes:
         leader = nodes.leader()
         size = 12
         for number in range(size):
@@ -419,22 +421,22 @@ def kill_amid_restore(folder: Path, delays: list[float]) -> None:
             thread = threading.Thread(target=ask_quietly, args=(leader, archive))
             thread.start()
             time.sleep(delay)
-            leader.kill()
+            nodes.kill(leader)
             thread.join(60)
             others = nodes.running()
-            second = nodes.leader(others)
-            nodes.wait(lambda: all(node.get("nothing") is None for node in others), "the others answer")
-            leader.start()
+            nodes.leader()
+            nodes.eventually(lambda: all(node.get("nothing") is None for node in others), "the others answer")
+            nodes.start(leader)
             nodes.unseal(leader)
             second = nodes.leader()
             second.put("after", value="x")
-            nodes.wait(lambda: all(node.get("after") for node in nodes.nodes), "all follow")
-            states = [(len(numbered(node, "old")), len(numbered(node, "new"))) for node in nodes.nodes]
+            nodes.eventually(lambda: all(node.get("after") for node in nodes), "all follow")
+            states = [(len(numbered(node, "old")), len(numbered(node, "new"))) for node in nodes]
             assert states[0] in {(size, 0), (0, size)}, states
             assert len(set(states)) == 1, states
             seen.add(states[0])
             assert second.ask("PUT", SNAPSHOT, current).status == 204
-        assert nodes.voters() == {node.name for node in nodes.nodes}
+        assert nodes.voters() == {node.name for node in nodes}
         print("outcomes", seen)
 
 
@@ -461,7 +463,7 @@ def strongroom(node: Any, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_the_command_line(trio: Nodes, tmp_path: Path) -> None:
+def test_the_command_line(trio: KVCluster, tmp_path: Path) -> None:
     leader, standby = trio.leader(), trio.standbys()[0]
     path = str(tmp_path / "backup.snap")
     leader.put("cli", value="saved")
@@ -474,7 +476,7 @@ def test_the_command_line(trio: Nodes, tmp_path: Path) -> None:
     assert restored.stderr.startswith("Success! The snapshot of ")
     assert standby.get("cli") == {"value": "saved"}
     # A server that dies amid a save: no file.
-    with running_nodes(tmp_path / "dies", 1) as nodes:
+    with running_kv_cluster(tmp_path / "dies", 1) as nodes:
         only = nodes.leader()
         for number in range(30):
             only.put(f"filler/{number}", value=secrets.token_hex(400_000))
@@ -482,8 +484,10 @@ def test_the_command_line(trio: Nodes, tmp_path: Path) -> None:
             [BINARY, "operator", "raft", "snapshot", "save", f"{path}2"], stdout=subprocess.PIPE, stderr=subprocess.PIPE,
             env=clean_environment(only.folder, {"VAULT_ADDR": only.address, "VAULT_TOKEN": nodes.token}),
         )  # fmt: skip
-        nodes.wait(lambda: Path(f"{path}2.incomplete").exists() or Path(f"{path}2").exists(), "the save has begun")
-        only.kill()
+        nodes.eventually(
+            lambda: Path(f"{path}2.incomplete").exists() or Path(f"{path}2").exists(), "the save has begun"
+        )
+        nodes.kill(only)
         _, errors = process.communicate(timeout=30)
         if not Path(f"{path}2").exists():
             assert process.returncode == 2

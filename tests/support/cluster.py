@@ -1,5 +1,6 @@
 """Several real server processes that are one cluster, on free loopback ports, each stopped by its process id."""
 
+import functools
 import http.client
 import json
 import os
@@ -41,20 +42,29 @@ disable_mlock = true
 """
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Reply:
-    """What a node answered; `body` is decoded JSON, None without one."""
+    """A node's response."""
 
     status: int
     headers: Mapping[str, str]
-    body: Any
+    raw: bytes
+
+    @functools.cached_property
+    def body(self) -> Any:
+        """Return the decoded JSON, or None if the response has no body."""
+        return json.loads(self.raw) if self.raw else None
+
+    @property
+    def errors(self) -> str:
+        return "; ".join(self.body.get("errors", []))
 
     @property
     def data(self) -> Any:
         return self.body["data"]
 
 
-class Unanswered(Exception):
+class Unanswered(OSError):
     """No answer: the connection was refused, ended, or took too long."""
 
 
@@ -75,6 +85,10 @@ class Node:
     @property
     def address(self) -> str:
         return f"http://{self.host}:{self.port}"
+
+    @property
+    def data(self) -> Path:
+        return self.folder / "data"
 
     @property
     def is_running(self) -> bool:
@@ -99,19 +113,20 @@ class Node:
         headers: Mapping[str, str] | None = None,
         seconds: float = 15.0,
     ) -> Reply:
-        """One request on a connection of its own. Raises Unanswered."""
+        """Send one request on a new connection. `body` is bytes, a file or a JSON value. Raises Unanswered."""
         connection = http.client.HTTPConnection(self.host, self.port, timeout=seconds)
         sent = {"X-Vault-Request": "true", **({"X-Vault-Token": token} if token else {}), **(headers or {})}
         try:
-            content = None if body is None else json.dumps(body).encode()
-            connection.request(method, f"/v1/{path}", content, sent)
+            is_encoded = body is None or isinstance(body, bytes) or hasattr(body, "read")
+            with suppress(BrokenPipeError, ConnectionResetError):  # the node may respond before it has the whole body
+                connection.request(method, f"/v1/{path}", body if is_encoded else json.dumps(body).encode(), sent)
             answer = connection.getresponse()
             raw = answer.read()
         except (OSError, http.client.HTTPException) as error:
             raise Unanswered(f"{self.name} {method} {path}: {error!r}") from error
         finally:
             connection.close()
-        return Reply(answer.status, dict(answer.headers.items()), json.loads(raw) if raw else None)
+        return Reply(answer.status, dict(answer.headers.items()), raw)
 
 
 class Cluster:
@@ -147,9 +162,12 @@ class Cluster:
         name = f"n{len(self.nodes)}"
         home = self.folder / name
         (home / "data").mkdir(mode=0o700, parents=True)
-        node = Node(name, home, free_port(), free_port(), environment=dict(self.environment))
+        node = self.create_node(name, home, free_port(), free_port(), environment=dict(self.environment))
         self.nodes[name] = node
         return node
+
+    def create_node(self, *arguments: Any, **options: Any) -> Node:
+        return Node(*arguments, **options)
 
     def __iter__(self) -> Iterator[Node]:
         return iter(self.nodes.values())

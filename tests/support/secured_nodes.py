@@ -4,7 +4,8 @@ import time
 
 from cryptography import x509
 from support.certificates import DAY, SERVER, Authority
-from support.nodes import STATIC_SEAL, Nodes
+from support.cluster import STATIC_SEAL
+from support.kv_cluster import KVCluster
 from support.server import free_port
 
 AGE_DAYS = 90  # of each certificate
@@ -20,13 +21,13 @@ listener "tcp" {{
 """
 
 
-class SecuredNodes(Nodes):
+class SecuredNodes(KVCluster):
     """They open by themselves. `ports` are those of the secured listeners."""
 
     def __init__(self, folder, days=90, more=""):
         """The certificate lasts for so many days from now."""
-        super().__init__(folder, STATIC_SEAL.format(key="11" * 32) + more)
         self.ports = []
+        super().__init__(folder, seal=STATIC_SEAL, extra=more)
         self._authority = Authority(now=time.time() - AGE_DAYS * DAY.total_seconds(), days=400)
         self.ca = self._authority.pem
         self.issue(days)
@@ -42,7 +43,5 @@ class SecuredNodes(Nodes):
     def add(self):
         node = super().add()
         self.ports.append(free_port())
-        listener = LISTENER.format(port=self.ports[-1], cluster_port=node.cluster_port, folder=self.folder)
-        with (node.folder / "server.hcl").open("a") as file:
-            file.write(listener)
+        node.extra = LISTENER.format(port=self.ports[-1], cluster_port=node.cluster_port, folder=self.folder)
         return node

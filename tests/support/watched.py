@@ -21,13 +21,10 @@ MONITORING = Path(__file__).resolve().parents[2] / "deploy" / "monitoring"
 class WatchedNodes(SecuredNodes):
     """Their listeners show metrics to everybody, as `prometheus.yml` wants it."""
 
-    def add(self):
-        node = super().add()
-        file, plain = node.folder / "server.hcl", "  tls_disable     = true\n"
-        text = file.read_text()
+    def configuration(self, node, *, joins=True):
+        text, plain = super().configuration(node, joins=joins), "  tls_disable     = true\n"
         assert plain in text
-        file.write_text(text.replace(plain, f"{plain}  telemetry {{ unauthenticated_metrics_access = true }}\n"))
-        return node
+        return text.replace(plain, f"{plain}  telemetry {{ unauthenticated_metrics_access = true }}\n")
 
 
 class Prometheus:
@@ -40,7 +37,7 @@ class Prometheus:
             "interval: 10s": "interval: 1s",
             "scheme: https": "scheme: http",
             "one.example.com:8200, two.example.com:8200, three.example.com:8200": ", ".join(
-                f'"127.0.0.1:{node.port}"' for node in nodes.nodes
+                f'"127.0.0.1:{node.port}"' for node in nodes
             ),
         }
         for before, after in wanted.items():
@@ -80,13 +77,13 @@ class Prometheus:
 @contextmanager
 def small_disk(node):
     """Have a node go on with its data on a disk that can be filled."""
-    node.stop()
+    node.cluster.stop(node)
     kept = node.data.rename(node.folder / "kept")
     with tiny_disks(node.data, mebibytes=300) as (disk,):
         shutil.copytree(kept, node.data, dirs_exist_ok=True)
-        node.start()
+        node.cluster.start(node)
         yield disk
-        node.stop()
+        node.cluster.stop(node)
 
 
 def make_credentials(node, server, username=ADMIN, password=ADMIN_PASSWORD):
@@ -108,4 +105,4 @@ def make_credentials(node, server, username=ADMIN, password=ADMIN_PASSWORD):
         assert answer.status in {200, 204}, answer
     made = node.ask("GET", "database/creds/readonly")
     assert made.status == 200, made
-    return made.json["lease_id"]
+    return made.body["lease_id"]

@@ -4,7 +4,7 @@ import re
 import sys
 from pathlib import Path
 
-from support import cluster, nodes
+from support.cluster import Node
 
 _PROGRAM = """#!{python}
 import os
@@ -25,7 +25,7 @@ def only_workers(folder: Path) -> Path:
     return program
 
 
-def workers(node: nodes.Node | cluster.Node) -> list[int]:
+def workers(node: Node) -> list[int]:
     """Process numbers of the workers that serve."""
     return [int(pid) for pid in re.findall(r"worker serves: pid=(\d+)", node.log) if lives(int(pid))]
 

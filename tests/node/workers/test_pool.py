@@ -15,22 +15,24 @@ from pathlib import Path
 
 import pytest
 from support.audit import entries_in
-from support.nodes import Node, Nodes, running_nodes
+from support.kv_cluster import KVCluster, KVNode, running_kv_cluster
 from support.working import lives, only_workers, workers
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KVCluster]:
     folder = tmp_path_factory.mktemp("w")
     (folder / "audit").mkdir()
-    with running_nodes(folder, 1, 'audit_file_dirs = ["FOLDER/audit"]\n', only_workers(folder)) as made:
+    with running_kv_cluster(
+        folder, 1, extra=f'audit_file_dirs = ["{folder}/audit"]\n', binary=only_workers(folder)
+    ) as made:
         yield made
 
 
 @pytest.fixture
-def node(nodes: Nodes) -> Node:
-    (one,) = nodes.nodes
-    nodes.wait(lambda: len(workers(one)) == 2, "two workers serve")
+def node(nodes: KVCluster) -> KVNode:
+    (one,) = nodes
+    nodes.eventually(lambda: len(workers(one)) == 2, "two workers serve")
     one.put("a", x="1")
     return one
 
@@ -38,7 +40,7 @@ def node(nodes: Nodes) -> Node:
 class Client:
     """A keep-alive connection. Two that are opened one after the other are served by two workers."""
 
-    def __init__(self, node: Node, token: str) -> None:
+    def __init__(self, node: KVNode, token: str) -> None:
         self._connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=120)
         self._token = token
 
@@ -56,7 +58,7 @@ MakePair = Callable[[str], list[Client]]
 
 
 @pytest.fixture
-def make_pair(node: Node) -> Iterator[MakePair]:
+def make_pair(node: KVNode) -> Iterator[MakePair]:
     made: list[Client] = []
 
     def make(token: str) -> list[Client]:
@@ -68,34 +70,38 @@ def make_pair(node: Node) -> Iterator[MakePair]:
         client.close()
 
 
-def test_workers_answer_what_the_node_does(node: Node) -> None:
+def test_workers_answer_what_the_node_does(node: KVNode) -> None:
     for _ in range(2):
         assert node.get("a") == {"x": "1"}
         assert node.get("b") is None
-        assert node.health() == 200
-        assert node.ask("GET", "sys/seal-status").json["sealed"] is False
-        assert node.ask("GET", "sys/leader").json["is_self"] is True
+        assert node.cluster.health(node) == 200
+        assert node.ask("GET", "sys/seal-status").body["sealed"] is False
+        assert node.ask("GET", "sys/leader").body["is_self"] is True
         for path in ("sys/storage/raft/configuration", "sys/config/state/sanitized", "sys/key-status", "sys/host-info"):
             assert node.ask("GET", path).status == 200, path
         assert node.ask("PUT", "sys/wrapping/lookup", {"token": "none"}).status == 400
-        assert node.ask("GET", "kv/data/a", **{"X-Vault-No-Request-Forwarding": "true"}).status == 200
-        assert node.ask("PUT", "kv/data/c", {"data": {}}, **{"X-Vault-No-Request-Forwarding": "true"}).status == 200
+        assert node.ask("GET", "kv/data/a", headers={"X-Vault-No-Request-Forwarding": "true"}).status == 200
+        assert (
+            node.ask("PUT", "kv/data/c", {"data": {}}, headers={"X-Vault-No-Request-Forwarding": "true"}).status == 200
+        )
 
 
-def test_a_snapshot_passes_through_and_replaces_what_they_read(node: Node, make_pair: MakePair, nodes: Nodes) -> None:
+def test_a_snapshot_passes_through_and_replaces_what_they_read(
+    node: KVNode, make_pair: MakePair, nodes: KVCluster
+) -> None:
     node.put("kept", x="1")
     pair = make_pair(nodes.token)
     saved = node.ask("GET", "sys/storage/raft/snapshot")
-    assert (saved.status, saved.body[:2]) == (200, b"\x1f\x8b"), saved
+    assert (saved.status, saved.raw[:2]) == (200, b"\x1f\x8b"), saved
     node.put("later", x="2")
     assert [client.get("kv/data/later") for client in pair] == [200, 200]
-    restored = node.ask("POST", "sys/storage/raft/snapshot", saved.body)
+    restored = node.ask("POST", "sys/storage/raft/snapshot", saved.raw)
     assert restored.status == 204, restored
     assert [client.get("kv/data/later") for client in pair] == [404, 404]
     assert [client.get("kv/data/kept") for client in pair] == [200, 200]
 
 
-def test_the_log_passes_through(node: Node, make_pair: MakePair, nodes: Nodes) -> None:
+def test_the_log_passes_through(node: KVNode, make_pair: MakePair, nodes: KVCluster) -> None:
     """Followed through a worker, it also has what the node itself does not write, and what workers say."""
     connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=120)
     token = {"X-Vault-Token": nodes.token}
@@ -107,10 +113,10 @@ def test_the_log_passes_through(node: Node, make_pair: MakePair, nodes: Nodes) -
         pass
     connection.close()
     assert node.ask("GET", "sys/monitor?log_level=loud").status == 400
-    assert node.ask("GET", "sys/pprof/goroutine?debug=1").body.startswith(b"count/count\n")
+    assert node.ask("GET", "sys/pprof/goroutine?debug=1").raw.startswith(b"count/count\n")
 
 
-def test_who_hangs_up_leaves_a_place_to_watch(node: Node, nodes: Nodes) -> None:
+def test_who_hangs_up_leaves_a_place_to_watch(node: KVNode, nodes: KVCluster) -> None:
     """Also through a worker: a token has sixteen."""
     question = json.dumps({"paths": {"kv/data/none": 0}})
 
@@ -128,14 +134,14 @@ def test_who_hangs_up_leaves_a_place_to_watch(node: Node, nodes: Nodes) -> None:
     assert [status for _, status in asked] == [200] * 16 + [429]
     for connection, _ in asked:
         connection.close()
-    nodes.wait(is_free, "a place is free")
+    nodes.eventually(is_free, "a place is free")
 
 
-def test_changes_count_everywhere_once_they_are_acknowledged(node: Node, make_pair: MakePair) -> None:
+def test_changes_count_everywhere_once_they_are_acknowledged(node: KVNode, make_pair: MakePair) -> None:
     may, may_not = ({"policy": f'path "kv/data/a" {{ capabilities = ["{what}"] }}'} for what in ("read", "list"))
     for number in range(20):
         assert node.ask("PUT", f"sys/policies/acl/p{number}", may).status == 204
-        token = node.ask("POST", "auth/token/create", {"policies": [f"p{number}"]}).json["auth"]["client_token"]
+        token = node.ask("POST", "auth/token/create", {"policies": [f"p{number}"]}).body["auth"]["client_token"]
         pair = make_pair(token)
         assert [client.get("kv/data/a") for client in pair] == [200, 200]
         if number % 2:
@@ -145,11 +151,11 @@ def test_changes_count_everywhere_once_they_are_acknowledged(node: Node, make_pa
         assert [client.get("kv/data/a") for client in pair] == [403, 403]
 
 
-def test_workers_follow_a_rekey_and_go_on(nodes: Nodes, node: Node, make_pair: MakePair) -> None:
+def test_workers_follow_a_rekey_and_go_on(nodes: KVCluster, node: KVNode, make_pair: MakePair) -> None:
     pair, before = make_pair(nodes.token), workers(node)
-    begun = node.ask("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}).json
-    done = node.ask("PUT", "sys/rekey/update", {"key": nodes.share, "nonce": begun["nonce"]}).json
-    nodes.share = done["keys_base64"][0]
+    begun = node.ask("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}).body
+    done = node.ask("PUT", "sys/rekey/update", {"key": nodes.shares[0], "nonce": begun["nonce"]}).body
+    nodes.shares[0] = done["keys_base64"][0]
     node.put("rekeyed", x="1")
     for _ in range(3):
         assert [client.get("kv/data/rekeyed") for client in pair] == [200, 200]
@@ -157,7 +163,7 @@ def test_workers_follow_a_rekey_and_go_on(nodes: Nodes, node: Node, make_pair: M
 
 
 @pytest.mark.parametrize("path", ["kv/data/a", "sys/policies/acl/default"])
-def test_a_rate_limit_is_the_node_s(path: str, node: Node, make_pair: MakePair, nodes: Nodes) -> None:
+def test_a_rate_limit_is_the_node_s(path: str, node: KVNode, make_pair: MakePair, nodes: KVCluster) -> None:
     """Also where a worker counts a request first, and then finds that it has to pass it on."""
     assert node.ask("POST", "sys/quotas/rate-limit/few", {"path": path, "rate": 5, "interval": "1h"}).status == 204
     first, second = make_pair(nodes.token)
@@ -166,11 +172,11 @@ def test_a_rate_limit_is_the_node_s(path: str, node: Node, make_pair: MakePair, 
     assert node.ask("DELETE", "sys/quotas/rate-limit/few").status == 204
 
 
-def test_metrics_are_the_node_s(node: Node, make_pair: MakePair, nodes: Nodes) -> None:
+def test_metrics_are_the_node_s(node: KVNode, make_pair: MakePair, nodes: KVCluster) -> None:
     assert node.ask("POST", "sys/mounts/counted", {"type": "kv"}).status == 204
 
     def handled(operation: str) -> int:
-        text = node.ask("GET", "sys/metrics?format=prometheus").body.decode()
+        text = node.ask("GET", "sys/metrics?format=prometheus").raw.decode()
         found = re.search(rf"^vault_route_{operation}_counted__count (\d+)", text, re.MULTILINE)
         return 0 if found is None else int(found[1])
 
@@ -178,11 +184,11 @@ def test_metrics_are_the_node_s(node: Node, make_pair: MakePair, nodes: Nodes) -
         for _ in range(5):
             assert client.get("counted/a") == 404
     assert node.ask("PUT", "counted/a", {"x": "1"}).status == 204
-    nodes.wait(lambda: handled("read") >= 10, "all reads are counted")
+    nodes.eventually(lambda: handled("read") >= 10, "all reads are counted")
     assert (handled("read"), handled("create")) == (10, 1)
 
 
-def test_what_they_answer_is_in_the_node_s_audit_log(node: Node, make_pair: MakePair, nodes: Nodes) -> None:
+def test_what_they_answer_is_in_the_node_s_audit_log(node: KVNode, make_pair: MakePair, nodes: KVCluster) -> None:
     file = nodes.folder / "audit" / "log"
     pair = make_pair(nodes.token)
     assert [client.get("kv/data/a") for client in pair] == [200, 200]
@@ -194,7 +200,7 @@ def test_what_they_answer_is_in_the_node_s_audit_log(node: Node, make_pair: Make
         entries = entries_in(file)
         return Counter((entry["type"], entry["request"]["path"], entry.get("error", "")) for entry in entries)
 
-    nodes.wait(lambda: told()["response", "sys/policies/acl/default", ""] == 2, "the device has all")
+    nodes.eventually(lambda: told()["response", "sys/policies/acl/default", ""] == 2, "the device has all")
     found = {entry: count for entry, count in told().items() if entry[1] != "sys/audit/file"}
     assert found == {
         (kind, path, ""): 2 for kind in ("request", "response") for path in ("kv/data/a", "sys/policies/acl/default")
@@ -202,20 +208,20 @@ def test_what_they_answer_is_in_the_node_s_audit_log(node: Node, make_pair: Make
     assert node.ask("DELETE", "sys/audit/file").status == 204
 
 
-def test_a_killed_worker_is_replaced(nodes: Nodes, node: Node) -> None:
+def test_a_killed_worker_is_replaced(nodes: KVCluster, node: KVNode) -> None:
     assert node.process is not None
     descriptors = Path(f"/proc/{node.process.pid}/fd")
     before = len(list(descriptors.iterdir()))
     first, second = workers(node)
     os.kill(second, signal.SIGTERM)  # as a service manager sends to all processes at once
     os.kill(first, signal.SIGKILL)
-    nodes.wait(lambda: len(set(workers(node)) - {first}) == 2, "another worker serves")
+    nodes.eventually(lambda: len(set(workers(node)) - {first}) == 2, "another worker serves")
     assert second in workers(node)
     assert [node.get("a") for _ in range(4)] == [{"x": "1"}] * 4
-    nodes.wait(lambda: len(list(descriptors.iterdir())) <= before, "nothing is left open")
+    nodes.eventually(lambda: len(list(descriptors.iterdir())) <= before, "nothing is left open")
 
 
-def test_nothing_acknowledged_is_lost_with_a_worker(nodes: Nodes, node: Node) -> None:
+def test_nothing_acknowledged_is_lost_with_a_worker(nodes: KVCluster, node: KVNode) -> None:
     acknowledged: set[str] = set()
     is_over = threading.Event()
 
@@ -232,10 +238,10 @@ def test_nothing_acknowledged_is_lost_with_a_worker(nodes: Nodes, node: Node) ->
         writing = [threads.submit(write, number) for number in range(4)]
         try:
             for _ in range(2):
-                nodes.wait(lambda so_far=len(acknowledged): len(acknowledged) >= so_far + 20, "writes go on")
+                nodes.eventually(lambda so_far=len(acknowledged): len(acknowledged) >= so_far + 20, "writes go on")
                 victim = workers(node)[0]
                 os.kill(victim, signal.SIGKILL)
-                nodes.wait(lambda pid=victim: len(set(workers(node)) - {pid}) == 2, "another worker serves")
+                nodes.eventually(lambda pid=victim: len(set(workers(node)) - {pid}) == 2, "another worker serves")
         finally:
             is_over.set()
         assert [done.result() for done in writing] == [None] * 4
@@ -243,7 +249,7 @@ def test_nothing_acknowledged_is_lost_with_a_worker(nodes: Nodes, node: Node) ->
     assert acknowledged <= set(found)
 
 
-def test_sealing_ends_them_and_every_connection(nodes: Nodes, node: Node, make_pair: MakePair) -> None:
+def test_sealing_ends_them_and_every_connection(nodes: KVCluster, node: KVNode, make_pair: MakePair) -> None:
     before = workers(node)
     pair = make_pair(nodes.token)
     assert [client.get("kv/data/a") for client in pair] == [200, 200]
@@ -252,13 +258,13 @@ def test_sealing_ends_them_and_every_connection(nodes: Nodes, node: Node, make_p
         with contextlib.suppress(http.client.HTTPException, OSError):
             assert client.get("kv/data/a") == 503  # it came before its worker could hang up
     assert node.is_sealed
-    nodes.wait(lambda: not any(map(lives, before)), "they have ended, and with them every connection")
+    nodes.eventually(lambda: not any(map(lives, before)), "they have ended, and with them every connection")
     nodes.unseal(node)
 
 
-def test_without_the_core_process_nobody_answers(nodes: Nodes, node: Node) -> None:
+def test_without_the_core_process_nobody_answers(nodes: KVCluster, node: KVNode) -> None:
     left = workers(node)
-    node.kill()
-    nodes.wait(lambda: not any(map(lives, left)), "they have ended")
-    node.start()
+    nodes.kill(node)
+    nodes.eventually(lambda: not any(map(lives, left)), "they have ended")
+    nodes.start(node)
     nodes.unseal(node)

@@ -1,6 +1,7 @@
 """What a worker takes over from the listeners of its node, and how it follows the node's role and settings."""
 
 import http.client
+import itertools
 import signal
 import socket
 import ssl
@@ -8,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.nodes import Nodes
+from support.kv_cluster import KVCluster
 from support.server import free_port
 from support.working import only_workers, workers
 
@@ -17,11 +18,11 @@ from strongroom_node.server.development import make_certificates
 LISTENERS = """
 listener "tcp" {{
   address       = "127.0.0.1:{tls}"
-  tls_cert_file = "FOLDER/tls/vault-cert.pem"
-  tls_key_file  = "FOLDER/tls/vault-key.pem"
+  tls_cert_file = "{folder}/tls/vault-cert.pem"
+  tls_key_file  = "{folder}/tls/vault-key.pem"
   custom_response_headers {{ default = {{ "X-Own" = ["yes"] }} }}
 }}
-listener "unix" {{ address = "FOLDER/socket" }}
+listener "unix" {{ address = "{folder}/socket" }}
 listener "tcp" {{
   address                 = "127.0.0.1:{proxied}"
   tls_disable             = true
@@ -36,19 +37,15 @@ def ports() -> dict[str, int]:
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory, ports: dict[str, int]) -> Iterator[Nodes]:
+def nodes(tmp_path_factory: pytest.TempPathFactory, ports: dict[str, int]) -> Iterator[KVCluster]:
     """Two nodes; the first has all kinds of listeners."""
     folder = tmp_path_factory.mktemp("s")
     make_certificates(str(folder / "tls"), ())
-    made = Nodes(folder, LISTENERS.format(**ports), binary=only_workers(folder))
+    made = KVCluster(folder, 2, binary=only_workers(folder))
+    made["n0"].extra = LISTENERS.format(folder=folder, **ports)
     try:
-        made.found(1)
-        made.more = ""
-        second = made.add()
-        second.start()
-        made.unseal(second)
-        made.wait(lambda: len(made.voters()) == 2, "two voters")
-        made.wait(lambda: all(len(workers(node)) == 2 for node in made.nodes), "all workers serve")
+        made.found()
+        made.eventually(lambda: all(len(workers(node)) == 2 for node in made), "all workers serve")
         yield made
     finally:
         made.close()
@@ -66,8 +63,8 @@ def ask(connection: http.client.HTTPConnection, method: str, path: str, token: s
     return connection.getresponse()
 
 
-def test_tls_and_its_renewal(nodes: Nodes, ports: dict[str, int]) -> None:
-    nodes.nodes[0].put("a", x="1")
+def test_tls_and_its_renewal(nodes: KVCluster, ports: dict[str, int]) -> None:
+    nodes["n0"].put("a", x="1")
 
     def is_served() -> bool:
         for _ in range(4):  # by both workers
@@ -87,12 +84,12 @@ def test_tls_and_its_renewal(nodes: Nodes, ports: dict[str, int]) -> None:
     make_certificates(str(nodes.folder / "tls"), ())
     with pytest.raises(ssl.SSLError):
         is_served()
-    assert nodes.nodes[0].process is not None
-    nodes.nodes[0].process.send_signal(signal.SIGHUP)
-    nodes.wait(is_served, "both workers show the new certificate")
+    assert nodes["n0"].process is not None
+    nodes["n0"].process.send_signal(signal.SIGHUP)
+    nodes.eventually(is_served, "both workers show the new certificate")
 
 
-def test_a_unix_socket(nodes: Nodes) -> None:
+def test_a_unix_socket(nodes: KVCluster) -> None:
     connection = http.client.HTTPConnection("localhost")
     connection.sock = socket.socket(socket.AF_UNIX)
     connection.sock.connect(str(nodes.folder / "socket"))
@@ -100,7 +97,7 @@ def test_a_unix_socket(nodes: Nodes) -> None:
     connection.close()
 
 
-def test_who_is_behind_a_proxy(nodes: Nodes, ports: dict[str, int]) -> None:
+def test_who_is_behind_a_proxy(nodes: KVCluster, ports: dict[str, int]) -> None:
     leader = nodes.leader()
     assert leader.ask("POST", "auth/token/roles/bound", {"token_bound_cidrs": ["9.8.7.6/32"]}).status == 204
     made = leader.ask("POST", "auth/token/create/bound", {"policies": ["default"]})
@@ -108,16 +105,16 @@ def test_who_is_behind_a_proxy(nodes: Nodes, ports: dict[str, int]) -> None:
         connection = http.client.HTTPConnection("127.0.0.1", ports["proxied"])
         connection.connect()
         connection.sock.sendall(f"PROXY TCP4 {source} 127.0.0.1 1234 80\r\n".encode())
-        assert ask(connection, "GET", "auth/token/lookup-self", made.json["auth"]["client_token"]).status == status
+        assert ask(connection, "GET", "auth/token/lookup-self", made.body["auth"]["client_token"]).status == status
         connection.close()
 
 
-def test_nodes_whose_workers_answer_agree(nodes: Nodes) -> None:
+def test_nodes_whose_workers_answer_agree(nodes: KVCluster) -> None:
     for turn in range(3):
         for number in range(10):
-            for writer, reader in (nodes.nodes, nodes.nodes[::-1]):
+            for writer, reader in itertools.permutations(nodes):
                 writer.put("shared", turn=turn, number=number, writer=writer.name)
                 assert reader.get("shared") == {"turn": turn, "number": number, "writer": writer.name}
         before = nodes.leader()
         assert before.ask("PUT", "sys/step-down").status == 204
-        nodes.wait(lambda old=before: nodes.leader() is not old, "the other node leads")
+        nodes.eventually(lambda old=before: nodes.leader() is not old, "the other node leads")
