@@ -5,7 +5,7 @@
 from collections.abc import Iterator
 
 import pytest
-from node.engines.database.conftest import connect, rows, running_house
+from node.engines.database.conftest import connect, rows, running_harness
 from node.engines.database.test_credentials import (
     test_a_user_lasts_as_long_as_its_lease,
     test_statements_are_tokenised_as_the_server_does,
@@ -40,9 +40,9 @@ def pooler(request: pytest.FixtureRequest, postgres: Postgres) -> Iterator[PgBou
 
 @pytest.fixture
 async def node(pooler: PgBouncer):
-    async with running_house() as house:
-        await connect(house, pooler.address)
-        yield house
+    async with running_harness() as harness:
+        await connect(harness, pooler.address)
+        yield harness
 
 
 @pytest.fixture

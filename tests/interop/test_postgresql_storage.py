@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from unittest.mock import patch
 
 import pytest
-from cluster.postgresql.conftest import house  # noqa: F401
+from cluster.postgresql.conftest import harness  # noqa: F401
 from cluster.postgresql.test_appends import *
 from cluster.postgresql.test_database import *
 from cluster.postgresql.test_restore import *

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 import asyncpg
 import pytest
-from cluster.postgresql.conftest import House, house
+from cluster.postgresql.conftest import House, harness
 from cluster.postgresql.test_appends import *  # noqa: F403
 from cluster.postgresql.test_database import (
-    own_house,
+    own_harness,
     test_a_format_is_in_force_once_every_node_reads_it,
     test_no_function_or_operator_of_another_user_is_called,
 )

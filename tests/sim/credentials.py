@@ -17,7 +17,7 @@ from collections import Counter
 from unittest.mock import patch
 
 import structlog
-from support.token_house import DAY, LIMITS, Clock, TokenHouse
+from support.token_harness import DAY, LIMITS, Clock, TokenHarness
 
 from strongroom_node.expiration import lease as lease_module
 from strongroom_node.expiration import pacing
@@ -110,7 +110,7 @@ class Fence:
         self._barrier.admit()
 
 
-class Node(TokenHouse):
+class Node(TokenHarness):
     """A process. While it is stopped, nothing of it reaches another system."""
 
     def __init__(self, world):
@@ -151,7 +151,7 @@ class Node(TokenHouse):
         await self.goes_on.wait()
         return answer
 
-    # --- what the house asks of its surroundings
+    # --- what the harness asks of its surroundings
 
     async def pause(self, seconds):
         await self.world.later(seconds, lambda: None)
@@ -289,12 +289,12 @@ class World:
     # --- a schedule
 
     async def play(self, steps):
-        house = await TokenHouse.open()
-        self.store, house.clock.at = house.store, self.clock.at
-        _, self.owner = await house.token(ttl=30 * DAY)
-        with house.barrier.view("lease/").transaction() as tx:
+        harness = await TokenHarness.open()
+        self.store, harness.clock.at = harness.store, self.clock.at
+        _, self.owner = await harness.token(ttl=30 * DAY)
+        with harness.barrier.view("lease/").transaction() as tx:
             for name in SYSTEMS:
-                house.tasks.put(tx, task_key("fake_1234", name, "static"), Task(at=self.clock() + 60, system=name))
+                harness.tasks.put(tx, task_key("fake_1234", name, "static"), Task(at=self.clock() + 60, system=name))
         await tx.commit()
         self.active = None
         self.replace()
@@ -306,7 +306,7 @@ class World:
         finally:
             for node in (*self.stopped, self.active):
                 await node.kill()
-            await house.close()
+            await harness.close()
 
     def replace(self):
         self.active = Node(self)

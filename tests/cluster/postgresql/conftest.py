@@ -24,7 +24,7 @@ def write(key: str, value: bytes) -> bytes:
     return encode_write([(key.encode(), b"\x01" + value)])
 
 
-class House:
+class DatabaseHarness:
     """Nodes a, b, ... with tables of their own."""
 
     def __init__(self, folder: Path, url: str, table: str = "") -> None:
@@ -71,7 +71,7 @@ class House:
 
 
 @pytest.fixture
-async def house(tmp_path: Path, postgres: Postgres) -> AsyncIterator[House]:
-    made = House(tmp_path, postgres.url)
+async def harness(tmp_path: Path, postgres: Postgres) -> AsyncIterator[DatabaseHarness]:
+    made = DatabaseHarness(tmp_path, postgres.url)
     yield made
     await made.close()

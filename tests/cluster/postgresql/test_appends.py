@@ -2,16 +2,16 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from cluster.postgresql.conftest import House, until, write
+from cluster.postgresql.conftest import DatabaseHarness, until, write
 
 from strongroom_cluster.errors import ProposalRefused, ProposalUndecided
 from strongroom_cluster.postgresql.appends import Appends
 from strongroom_storage.errors import StoreFull
 
 
-async def test_a_command_that_cannot_be_applied_here_is_never_called_refused(house: House, monkeypatch):
-    await house.start("a")
-    leader = await house.leader()
+async def test_a_command_that_cannot_be_applied_here_is_never_called_refused(harness: DatabaseHarness, monkeypatch):
+    await harness.start("a")
+    leader = await harness.leader()
 
     def full(_changes):
         raise OSError("no space")
@@ -23,22 +23,24 @@ async def test_a_command_that_cannot_be_applied_here_is_never_called_refused(hou
     with pytest.raises(ProposalRefused):
         await leader.log.propose(write("k", b"w"))
     monkeypatch.undo()
-    assert len(await house.sql("SELECT FROM {log}")) == 2
+    assert len(await harness.sql("SELECT FROM {log}")) == 2
 
 
-async def test_what_waits_travels_together(house: House):
-    await house.start("a")
-    leader = await house.leader()
+async def test_what_waits_travels_together(harness: DatabaseHarness):
+    await harness.start("a")
+    leader = await harness.leader()
     futures = [leader.log.propose(write("k", b"%d" % number)) for number in range(50)]
     indexes = [await future for future in futures]
     assert indexes == list(range(indexes[0], indexes[0] + 50))
     assert leader.backend.get(b"k")[9:] == b"49"
 
 
-async def test_a_node_without_space_lets_others_lead_and_goes_on_when_there_is_some(house: House, monkeypatch):
-    await house.start("a")
-    full = await house.leader()
-    other = await house.start("b")
+async def test_a_node_without_space_lets_others_lead_and_goes_on_when_there_is_some(
+    harness: DatabaseHarness, monkeypatch
+):
+    await harness.start("a")
+    full = await harness.leader()
+    other = await harness.start("b")
     apply = full.backend.apply
 
     def refuse(_changes):
@@ -54,7 +56,7 @@ async def test_a_node_without_space_lets_others_lead_and_goes_on_when_there_is_s
     monkeypatch.setattr(full.backend, "apply", apply)
     await until(lambda: full.applied_index >= index and not full.log.is_stuck)
     assert full.backend.get(b"k")[9:] == b"v"
-    assert not house.failures
+    assert not harness.failures
 
 
 async def test_a_lead_that_is_given_up_before_its_first_step_ends():

@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import asyncpg
 import pytest
-from cluster.postgresql.conftest import House, until, write
+from cluster.postgresql.conftest import DatabaseHarness, until, write
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
@@ -46,28 +46,30 @@ async def create_database(server: Postgres, script: str = "SELECT 1") -> str:
     return name
 
 
-async def require_writable(house: House) -> None:
-    await house.start("a")
-    leader = await house.leader()
+async def require_writable(harness: DatabaseHarness) -> None:
+    await harness.start("a")
+    leader = await harness.leader()
     index = await leader.log.propose(write("k", b"v"))
     assert await leader.log.read_index() >= index
 
 
-async def test_no_function_or_operator_of_another_user_is_called(house: House, postgres):
+async def test_no_function_or_operator_of_another_user_is_called(harness: DatabaseHarness, postgres):
     name = await create_database(postgres, SHADOWS)
     ask(postgres, f"ALTER DATABASE {name} SET search_path = public, trap, pg_catalog")
-    house.url = house.url.replace("/app?", f"/{name}?")
-    await require_writable(house)
+    harness.url = harness.url.replace("/app?", f"/{name}?")
+    await require_writable(harness)
 
 
-async def test_tables_are_created_in_the_first_schema_and_found_in_any(house: House, postgres):
+async def test_tables_are_created_in_the_first_schema_and_found_in_any(harness: DatabaseHarness, postgres):
     name = await create_database(postgres, 'CREATE SCHEMA "o\'dd {x}"; CREATE SCHEMA later')
-    house.url = house.url.replace("/app?", f"/{name}?")
+    harness.url = harness.url.replace("/app?", f"/{name}?")
     ask(postgres, f'ALTER DATABASE {name} SET search_path = "o\'dd {{x}}", public')
-    await require_writable(house)
+    await require_writable(harness)
     ask(postgres, f'ALTER DATABASE {name} SET search_path = later, "o\'dd {{x}}"')
-    assert (await house.start("b")).backend.get(b"k") is not None
-    rows = await house.sql(f"SELECT DISTINCT schemaname FROM pg_tables WHERE starts_with(tablename, '{house.table}')")
+    assert (await harness.start("b")).backend.get(b"k") is not None
+    rows = await harness.sql(
+        f"SELECT DISTINCT schemaname FROM pg_tables WHERE starts_with(tablename, '{harness.table}')"
+    )
     assert [row[0] for row in rows] == ["o'dd {x}"]
 
 
@@ -81,10 +83,12 @@ async def test_a_password_may_contain_an_at_sign(postgres):
     await asyncio.sleep(0)  # let the transport close
 
 
-async def test_a_node_starts_while_its_first_host_is_down_and_warns_of_asynchronous_standbys(house: House, postgres):
-    house.url = house.url.replace(postgres.address, f"127.0.0.1:{free_port()},{postgres.address}")
+async def test_a_node_starts_while_its_first_host_is_down_and_warns_of_asynchronous_standbys(
+    harness: DatabaseHarness, postgres
+):
+    harness.url = harness.url.replace(postgres.address, f"127.0.0.1:{free_port()},{postgres.address}")
     with capture_logs() as logs:
-        await require_writable(house)
+        await require_writable(harness)
     assert sum("no synchronous standby" in log["event"] for log in logs) == 1
     assert not any(log["event"] == "waiting for the database" for log in logs)
 
@@ -92,43 +96,43 @@ async def test_a_node_starts_while_its_first_host_is_down_and_warns_of_asynchron
 async def test_a_node_waits_for_its_database_as_often_as_configured(tmp_path):
     with running_postgres() as server, capture_logs() as logs:
         server.stop()
-        house = House(tmp_path, server.url)
-        house.settings["connect_retries_max"] = 2
+        harness = DatabaseHarness(tmp_path, server.url)
+        harness.settings["connect_retries_max"] = 2
         with pytest.raises(StorageError, match="the database cannot be used"):
-            await house.start("a")
+            await harness.start("a")
         assert [log["retry"] for log in logs if log["event"] == "waiting for the database"] == [1, 2]
-        house.settings["connect_retries_max"] = 0
-        starting = asyncio.ensure_future(house.start("a"))
+        harness.settings["connect_retries_max"] = 0
+        starting = asyncio.ensure_future(harness.start("a"))
         await until(lambda: any(log.get("retry") == 4 for log in logs))
         server.start()
         await starting
-        await house.leader()
-        await house.close()
+        await harness.leader()
+        await harness.close()
 
 
 async def test_the_proof_needs_its_privilege_only_while_there_are_synchronous_standbys(tmp_path):
     with running_postgres() as server, standby_of(server), capture_logs() as logs:
-        ((function,),) = await House(tmp_path, server.url).sql(
+        ((function,),) = await DatabaseHarness(tmp_path, server.url).sql(
             "SELECT oid::regprocedure::text FROM pg_proc"
             " WHERE proname = 'pg_logical_emit_message' AND proargtypes[2] = 'text'::regtype"
         )
         ask(server, "CREATE ROLE keeper LOGIN PASSWORD 'pw'", "GRANT CREATE ON SCHEMA public TO keeper")
         ask(server, f"REVOKE EXECUTE ON FUNCTION {function} FROM PUBLIC")
-        house = House(tmp_path, server.url.replace(f"{ADMIN}:{ADMIN_PASSWORD}", "keeper:pw"))
+        harness = DatabaseHarness(tmp_path, server.url.replace(f"{ADMIN}:{ADMIN_PASSWORD}", "keeper:pw"))
         ask(server, "ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
-        await require_writable(house)
+        await require_writable(harness)
         # A session that is already open must begin to prove as soon as the server has standbys.
         ask(server, "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (standby, b)'", "SELECT pg_reload_conf()")
-        log = house.stores["a"].log
+        log = harness.stores["a"].log
         async with asyncio.timeout(20):
             while await log.confirm(log.lead) is not None:
                 await asyncio.sleep(0.01)
         assert any("permission denied for function pg_logical_emit_message" in each["event"] for each in logs)
-        grants = GRANTS.read_text().replace("strongroom", house.table).replace("'vault'", "'keeper'")
+        grants = GRANTS.read_text().replace("strongroom", harness.table).replace("'vault'", "'keeper'")
         ask(server, grants.replace("TO vault", "TO keeper"))
-        assert (await house.start("b")).backend.get(b"k") is not None
+        assert (await harness.start("b")).backend.get(b"k") is not None
         assert any(each["event"].startswith("only 1 of 2 synchronous_standby_names") for each in logs)
-        await house.close()
+        await harness.close()
 
 
 async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path, monkeypatch):
@@ -170,56 +174,56 @@ async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path,
 
 
 @pytest.fixture
-async def own_house(house: House, postgres) -> House:
+async def own_harness(harness: DatabaseHarness, postgres) -> DatabaseHarness:
     """A cluster alone in its database: sessions of another cluster's older nodes would block a new format."""
-    house.url = house.url.replace("/app?", f"/{await create_database(postgres)}?")
-    return house
+    harness.url = harness.url.replace("/app?", f"/{await create_database(postgres)}?")
+    return harness
 
 
-async def raise_format(house: House, node_ids: list[str]) -> None:
+async def raise_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
     """Retry until the server has noticed that the sessions of stopped nodes are closed."""
-    leader = await house.leader()
+    leader = await harness.leader()
     async with asyncio.timeout(20):
         while not leader.barrier.all_read(NEWEST + 1):
             await leader.log.raise_format(node_ids)
 
 
-async def test_a_format_is_in_force_once_every_node_reads_it(own_house: House, monkeypatch):
-    house = own_house
-    old = await house.start("old", enters=False)
+async def test_a_format_is_in_force_once_every_node_reads_it(own_harness: DatabaseHarness, monkeypatch):
+    harness = own_harness
+    old = await harness.start("old", enters=False)
     assert old.barrier.all_read(NEWEST)
     assert old.log.members.format == NEWEST
     monkeypatch.setattr(database, "NEWEST", NEWEST + 1)
-    new = await house.start("new")
-    await house.leader()
+    new = await harness.start("new")
+    await harness.leader()
     await new.log.raise_format(["new"])
     assert not new.barrier.all_read(NEWEST + 1), "an older node follows, though it was never unsealed"
-    await house.stop("old")
+    await harness.stop("old")
     await new.log.raise_format(["new", "old"])
     assert not new.barrier.all_read(NEWEST + 1), "a stopped node may return as the older version"
-    upgraded = await house.start("old", enters=False)
-    await raise_format(house, ["new", "old"])
+    upgraded = await harness.start("old", enters=False)
+    await raise_format(harness, ["new", "old"])
     await until(lambda: upgraded.barrier.all_read(NEWEST + 1))
-    await house.close()
+    await harness.close()
     monkeypatch.undo()
     with pytest.raises(StoreDamaged, match=f"the database has format {NEWEST + 1}"):
-        await house.start("old")
+        await harness.start("old")
 
 
-async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_format(own_house, tmp_path, monkeypatch):
-    house = own_house
+async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_format(own_harness, tmp_path, monkeypatch):
+    harness = own_harness
     (tmp_path / "release").mkdir()
     try:
         command = unpack(tmp_path / "release", "7ce299e")
     except ReleaseMissing as error:
         pytest.skip(str(error))
-    cluster = DatabaseCluster(tmp_path, house.url, 1, table=house.table, binary=command)
+    cluster = DatabaseCluster(tmp_path, harness.url, 1, table=harness.table, binary=command)
     try:
         cluster.start(cluster["n0"])
         monkeypatch.setattr(database, "NEWEST", NEWEST + 1)
-        new = await house.start("new")
-        await (await house.leader()).log.raise_format(["new"])
+        new = await harness.start("new")
+        await (await harness.leader()).log.raise_format(["new"])
         assert new.log.members.format == 2
     finally:
         cluster.close()
-    await raise_format(house, ["new"])
+    await raise_format(harness, ["new"])

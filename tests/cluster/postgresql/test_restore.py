@@ -2,7 +2,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from cluster.postgresql.conftest import House, until, write
+from cluster.postgresql.conftest import DatabaseHarness, until, write
 
 from strongroom_cluster.errors import ProposalRefused
 from strongroom_cluster.postgresql import appends, compaction
@@ -17,11 +17,11 @@ def drafted(store, records) -> StageDraft:
     return draft
 
 
-async def test_a_restored_state_takes_the_place_of_everything_on_every_node(house: House):
+async def test_a_restored_state_takes_the_place_of_everything_on_every_node(harness: DatabaseHarness):
     for name in "ab":
-        await house.start(name)
-    leader = await house.leader()
-    other = next(store for store in house.stores.values() if store is not leader)
+        await harness.start(name)
+    leader = await harness.leader()
+    other = next(store for store in harness.stores.values() if store is not leader)
     index = await leader.log.propose(write("before", b"v"))
     assert await other.log.until_applied(index, 10)
     draft = drafted(leader, [(b"restored", bytes(8) + b"\x01w")])
@@ -29,35 +29,35 @@ async def test_a_restored_state_takes_the_place_of_everything_on_every_node(hous
     following = await leader.log.propose(write("after", b"x"))
     assert following == index + 2
     assert await other.log.read_index() >= following
-    late = await house.start("c")
-    for store in house.stores.values():
+    late = await harness.start("c")
+    for store in harness.stores.values():
         await until(lambda store=store: store.applied_index >= following)
         found = {key: store.backend.get(key) for key in (b"before", b"restored", b"after")}
         assert found == {b"before": None, b"restored": bytes(8) + b"\x01w", b"after": leader.backend.get(b"after")}
     assert [store.log.era for store in (leader, other, late)] == [1, 1, 1]
-    assert not house.failures
+    assert not harness.failures
 
 
-async def test_a_standby_restores_nothing(house: House):
-    await house.start("a")
-    await house.leader()
-    standby = await house.start("b", enters=False)
+async def test_a_standby_restores_nothing(harness: DatabaseHarness):
+    await harness.start("a")
+    await harness.leader()
+    standby = await harness.start("b", enters=False)
     draft = drafted(standby, [(b"restored", bytes(8) + b"\x01w")])
     with pytest.raises(ProposalRefused):
         await standby.restoration.restore(draft)
-    assert (await house.sql("SELECT FROM {states}")) == []
+    assert (await harness.sql("SELECT FROM {states}")) == []
 
 
-async def test_a_state_that_is_about_to_be_restored_outlives_a_cleaning(house: House, monkeypatch):
+async def test_a_state_that_is_about_to_be_restored_outlives_a_cleaning(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr(compaction, "_LOOK_SECONDS", 0.02)
-    house.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
-    await house.start("a")
-    leader = await house.leader()
+    harness.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
+    await harness.start("a")
+    leader = await harness.leader()
     restore = leader.log.restore
 
     async def later(state):
-        await house.sql("INSERT INTO {state} VALUES (1, 0, '')")  # of a state that was never finished
-        while await house.sql("SELECT FROM {state} WHERE id = 1"):
+        await harness.sql("INSERT INTO {state} VALUES (1, 0, '')")  # of a state that was never finished
+        while await harness.sql("SELECT FROM {state} WHERE id = 1"):
             await leader.log.propose(write("k", bytes(1 << 17)))
         return await restore(state)
 
@@ -67,17 +67,17 @@ async def test_a_state_that_is_about_to_be_restored_outlives_a_cleaning(house: H
     assert leader.backend.get(b"restored") == bytes(8) + b"\x01w"
 
 
-async def test_who_loads_a_restored_state_renews_its_lead_meanwhile(house: House, monkeypatch):
+async def test_who_loads_a_restored_state_renews_its_lead_meanwhile(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr(appends, "RENEW_SECONDS", 0.05)
-    await house.start("a")
-    leader = await house.leader()
+    await harness.start("a")
+    leader = await harness.leader()
     load = States.load
 
     async def slowly(*arguments, **more):
         async with asyncio.timeout(20):
             seen = []
             while len(seen) < 3:
-                seen += [row for row in await house.sql("SELECT renewed FROM {lead}") if row not in seen]
+                seen += [row for row in await harness.sql("SELECT renewed FROM {lead}") if row not in seen]
         return await load(*arguments, **more)
 
     monkeypatch.setattr(States, "load", slowly)
@@ -86,16 +86,16 @@ async def test_who_loads_a_restored_state_renews_its_lead_meanwhile(house: House
     assert leader.log.lead == term
 
 
-async def test_who_loses_its_lead_while_it_loads_a_restored_state_loads_it_once(house: House, monkeypatch):
+async def test_who_loses_its_lead_while_it_loads_a_restored_state_loads_it_once(harness: DatabaseHarness, monkeypatch):
     """It follows from then on, and lacks the same state; both would be written into one folder."""
     monkeypatch.setattr(appends, "RENEW_SECONDS", 0.05)
-    leader = await house.start("a")
-    await house.leader()
+    leader = await harness.start("a")
+    await harness.leader()
     fetch, under_way = States._fetch, []
 
     async def slowly(states, session, state, folder):
         under_way.append(state)
-        await house.sql("UPDATE {lead} SET term = term + 1, holder = 'b', backend = 0, renewed = clock_timestamp()")
+        await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b', backend = 0, renewed = clock_timestamp()")
         with suppress(TimeoutError):
             async with asyncio.timeout(0.5):
                 while len(under_way) == 1:
@@ -108,4 +108,4 @@ async def test_who_loses_its_lead_while_it_loads_a_restored_state_loads_it_once(
     await until(lambda: leader.applied_index >= index)
     assert len(under_way) == 1
     assert {key: leader.backend.get(key) for key, _ in records} == dict(records)
-    assert not house.failures
+    assert not harness.failures

@@ -16,10 +16,10 @@ def test_a_name_that_postgresql_would_cut_is_refused(name):
         statements(name)
 
 
-async def test_tables_are_made_once_by_nodes_that_start_together(house):
+async def test_tables_are_made_once_by_nodes_that_start_together(harness):
     import asyncio
 
-    house.table = "o'dd \"name\\ {x}"
-    await asyncio.gather(*(house.start(name) for name in "abc"))
-    leader = await house.leader()
+    harness.table = "o'dd \"name\\ {x}"
+    await asyncio.gather(*(harness.start(name) for name in "abc"))
+    leader = await harness.leader()
     assert leader.log.lead > 0

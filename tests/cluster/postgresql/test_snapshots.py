@@ -1,7 +1,7 @@
 import asyncio
 
 import pytest
-from cluster.postgresql.conftest import House, until, write
+from cluster.postgresql.conftest import DatabaseHarness, until, write
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -26,43 +26,43 @@ def test_a_state_is_due_when_the_log_is_half_of_it():
     assert not is_due(100, 202, 100)
 
 
-async def test_the_log_stays_short_and_a_new_node_gets_a_state(house: House, monkeypatch):
+async def test_the_log_stays_short_and_a_new_node_gets_a_state(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr(compaction, "_LOOK_SECONDS", 0.02)
-    house.settings = {"log_bytes_min": 3 << 20, "trailing_entries": 5}
-    await house.start("a")
-    leader = await house.leader()
+    harness.settings = {"log_bytes_min": 3 << 20, "trailing_entries": 5}
+    await harness.start("a")
+    leader = await harness.leader()
     for number in range(12):
         index = await leader.log.propose(write(f"k{number % 3}", b"%d" % number * (1 << 19)))
 
     async def count(what: str) -> int:
-        return (await house.sql(f"SELECT count(*) FROM {{{what}}}"))[0][0]
+        return (await harness.sql(f"SELECT count(*) FROM {{{what}}}"))[0][0]
 
     while await count("log") > 9 or await count("states") != 1:
         index = await leader.log.propose(write("more", b"x" * (1 << 18)))
-    new = await house.start("b", enters=False)
+    new = await harness.start("b", enters=False)
     assert new.applied_index >= index
     own = {key: record for key, record in leader.backend.run_records(b"")(99) if not key.startswith(RESERVED)}
     assert own
     assert {key: new.backend.get(key) for key in own} == own
     # One that was away for long has a copy that the log does not continue.
-    await house.stop("b")
+    await harness.stop("b")
     for number in range(30):
         index = await leader.log.propose(write("k9", b"%d" % number * (1 << 18)))
-    while (await house.sql("SELECT min(index) FROM {log}"))[0][0] < index - 15:
+    while (await harness.sql("SELECT min(index) FROM {log}"))[0][0] < index - 15:
         index = await leader.log.propose(write("more", b"x" * (1 << 18)))
-    new = await house.start("b", enters=False)
+    new = await harness.start("b", enters=False)
     await until(lambda: new.applied_index >= index)
     assert new.backend.get(b"k9") == leader.backend.get(b"k9")
-    assert not house.failures
+    assert not harness.failures
 
 
-async def test_a_copy_whose_last_entry_nobody_knows_is_replaced(house: House):
-    await house.start("a")
-    leader = await house.leader()
-    other = await house.start("b", enters=False)
+async def test_a_copy_whose_last_entry_nobody_knows_is_replaced(harness: DatabaseHarness):
+    await harness.start("a")
+    leader = await harness.leader()
+    other = await harness.start("b", enters=False)
     index = await leader.log.propose(write("k", b"lost"))
     await until(lambda: other.applied_index == index)
-    await house.stop("b")
+    await harness.stop("b")
     # As after a failover that lost this entry, when the log was cut since: it goes on just behind the copy.
     await leader.log.propose(write("k", b"kept"))
     moment, at, term = leader.moment()
@@ -73,38 +73,38 @@ async def test_a_copy_whose_last_entry_nobody_knows_is_replaced(house: House):
     finally:
         moment.close()
         session.end()
-    await house.sql(f"DELETE FROM {{log}} WHERE index <= {index}")
-    other = await house.start("b", enters=False)
+    await harness.sql(f"DELETE FROM {{log}} WHERE index <= {index}")
+    other = await harness.start("b", enters=False)
     assert other.log.era == 1
     assert other.backend.get(b"k")[9:] == b"kept"
 
 
-async def test_a_log_without_a_beginning_is_refused(house: House):
-    await house.start("a")
-    leader = await house.leader()
+async def test_a_log_without_a_beginning_is_refused(harness: DatabaseHarness):
+    await harness.start("a")
+    leader = await harness.leader()
     await leader.log.propose(write("k", b"v"))
     await leader.log.propose(write("k", b"v"))
-    await house.sql("DELETE FROM {log} WHERE index < 3")
+    await harness.sql("DELETE FROM {log} WHERE index < 3")
     with pytest.raises(Exception, match="the database lacks entry 1"):
-        await house.start("b")
+        await harness.start("b")
 
 
-async def test_a_state_without_all_its_parts_is_refused(house: House):
-    await house.start("a")
-    index = await (await house.leader()).log.propose(write("k", b"v"))
-    await house.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
-    await house.sql("DELETE FROM {log}")
+async def test_a_state_without_all_its_parts_is_refused(harness: DatabaseHarness):
+    await harness.start("a")
+    index = await (await harness.leader()).log.propose(write("k", b"v"))
+    await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
+    await harness.sql("DELETE FROM {log}")
     with pytest.raises(StoreDamaged, match=f"lacks parts of the state of entry {index}"):
         async with asyncio.timeout(60):
-            await house.start("b")
+            await harness.start("b")
 
 
-async def test_a_state_that_a_restore_breaks_off_is_written_later(house: House, monkeypatch):
+async def test_a_state_that_a_restore_breaks_off_is_written_later(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr(compaction, "_LOOK_SECONDS", 0.02)
     monkeypatch.setattr(compaction, "_RETRY_SECONDS", 0.02)
-    house.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
-    await house.start("a")
-    leader = await house.leader()
+    harness.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
+    await harness.start("a")
+    leader = await harness.leader()
     put, broken_off = States.put, []
 
     async def replaced(states, session, records, at, term):
@@ -115,6 +115,6 @@ async def test_a_state_that_a_restore_breaks_off_is_written_later(house: House, 
 
     monkeypatch.setattr(States, "put", replaced)
     async with asyncio.timeout(60):
-        while not await house.sql("SELECT FROM {states}"):
+        while not await harness.sql("SELECT FROM {states}"):
             await leader.log.propose(write("k", bytes(1 << 17)))
     assert broken_off

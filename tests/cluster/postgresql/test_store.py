@@ -1,7 +1,7 @@
 import asyncio
 
 import pytest
-from cluster.postgresql.conftest import House, until, write
+from cluster.postgresql.conftest import DatabaseHarness, until, write
 from support.postgres import Postgres
 
 from strongroom_cluster.errors import ProposalRefused, ProposalUndecided
@@ -12,11 +12,11 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StorageError, StoreDamaged
 
 
-async def test_what_one_node_writes_is_read_through_the_others_at_once(house: House):
+async def test_what_one_node_writes_is_read_through_the_others_at_once(harness: DatabaseHarness):
     for name in "abc":
-        await house.start(name)
-    leader = await house.leader()
-    others = [store for store in house.stores.values() if store is not leader]
+        await harness.start(name)
+    leader = await harness.leader()
+    others = [store for store in harness.stores.values() if store is not leader]
     for number in range(20):
         index = await leader.log.propose(write("k", b"%d" % number))
         for other in others:
@@ -27,44 +27,44 @@ async def test_what_one_node_writes_is_read_through_the_others_at_once(house: Ho
         await others[0].log.propose(write("k", b"x"))
 
 
-async def test_every_verdict_is_right_when_sessions_are_cut_under_load(house: House):
+async def test_every_verdict_is_right_when_sessions_are_cut_under_load(harness: DatabaseHarness):
     for name in "ab":
-        await house.start(name)
+        await harness.start(name)
     acknowledged, refused = {}, set()
 
     async def client(number: int) -> None:
         for turn in range(12):
             key = f"{number}/{turn}"
             try:
-                acknowledged[key] = await (await house.leader()).log.propose(write(key, b"v"))
+                acknowledged[key] = await (await harness.leader()).log.propose(write(key, b"v"))
             except ProposalRefused:
                 refused.add(key)
 
     clients = asyncio.gather(*(client(number) for number in range(6)))
     while not clients.done():
-        await house.sql("SELECT pg_terminate_backend(backend) FROM {lead} WHERE backend <> 0")
+        await harness.sql("SELECT pg_terminate_backend(backend) FROM {lead} WHERE backend <> 0")
         await asyncio.sleep(0.15)
     await clients
-    rows = await house.sql("SELECT index, data FROM {log} ORDER BY index")
+    rows = await harness.sql("SELECT index, data FROM {log} ORDER BY index")
     assert [row["index"] for row in rows] == list(range(1, len(rows) + 1))
     found = {
         key: row["index"] for row in rows for key in [*acknowledged, *refused] if key.encode() + b"\xc4" in row["data"]
     }
     assert {key: found.get(key) for key in acknowledged} == acknowledged
     assert not refused & found.keys()
-    assert not house.failures
+    assert not harness.failures
     assert len(acknowledged) > 50
 
 
-async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(house: House):
-    old = await house.start("a")
-    await house.leader()
+async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(harness: DatabaseHarness):
+    old = await harness.start("a")
+    await harness.leader()
     since = old.log.lead
-    new = await house.start("b")
+    new = await harness.start("b")
     # Another node takes over as it would after three silent seconds. The old one may renew its lease first.
     async with asyncio.timeout(20):
         while not new.log.is_active:
-            await house.sql("UPDATE {lead} SET renewed = renewed - interval '1 minute' WHERE holder = 'a'")
+            await harness.sql("UPDATE {lead} SET renewed = renewed - interval '1 minute' WHERE holder = 'a'")
     confirmed = old.log.confirm(since)
     with pytest.raises(ProposalRefused):
         await old.log.propose(write("late", b"v"))
@@ -73,9 +73,9 @@ async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(house: House)
     assert new.backend.get(b"late") is None
 
 
-async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later(house: House, monkeypatch):
-    node = await house.start("a")
-    await house.leader()
+async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later(harness: DatabaseHarness, monkeypatch):
+    node = await harness.start("a")
+    await harness.leader()
     since, ask = node.log.lead, Session.ask
     has_asked, is_over = asyncio.Event(), asyncio.Event()
 
@@ -89,16 +89,16 @@ async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later
     first = node.log.confirm(since)
     await has_asked.wait()
     second = node.log.confirm(since)
-    await house.sql("UPDATE {lead} SET term = term + 1, holder = 'b', backend = 0")
+    await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b', backend = 0")
     with pytest.raises(ProposalRefused):
         await node.log.propose(write("k", b"v"))
     is_over.set()
     assert [await first, await second] == [None, None]
 
 
-async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(house: House, monkeypatch):
-    leader = await house.start("a")
-    await house.leader()
+async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(harness: DatabaseHarness, monkeypatch):
+    leader = await harness.start("a")
+    await harness.leader()
     ask = Session.ask
 
     async def cut(session, query, *arguments, **options):
@@ -106,9 +106,9 @@ async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(house: H
         if "INSERT INTO" in query:
             monkeypatch.undo()
             # Another node takes over, writes a state and deletes what it covers, all before this one is back.
-            await house.sql("UPDATE {lead} SET term = term + 1, holder = 'b'")
-            await house.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
-            await house.sql("DELETE FROM {log}")
+            await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b'")
+            await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
+            await harness.sql("DELETE FROM {log}")
             session.end()
             raise DatabaseAway("the connection was cut")
         return rows
@@ -118,10 +118,10 @@ async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(house: H
         await leader.log.propose(write("k", b"v"))
 
 
-async def test_a_reader_does_not_wait_for_what_is_written_after_it_asked(house: House, monkeypatch):
-    await house.start("a")
-    leader = await house.leader()
-    standby = await house.start("b", enters=False)
+async def test_a_reader_does_not_wait_for_what_is_written_after_it_asked(harness: DatabaseHarness, monkeypatch):
+    await harness.start("a")
+    leader = await harness.leader()
+    standby = await harness.start("b", enters=False)
     ask = Session.ask
 
     async def busy(session, query, *arguments, **options):
@@ -135,59 +135,59 @@ async def test_a_reader_does_not_wait_for_what_is_written_after_it_asked(house: 
         assert await standby.log.read_index() >= before
 
 
-async def test_a_lead_that_is_given_up_is_taken_at_once(house: House):
-    first = await house.start("a")
-    await house.leader()
-    second = await house.start("b")
+async def test_a_lead_that_is_given_up_is_taken_at_once(harness: DatabaseHarness):
+    first = await harness.start("a")
+    await harness.leader()
+    second = await harness.start("b")
     assert await first.log.hand_over()
     await until(lambda: second.log.is_active)
     assert not first.log.is_active
 
 
-async def test_a_sealed_node_follows_and_never_leads(house: House):
-    sealed = await house.start("a", enters=False)
+async def test_a_sealed_node_follows_and_never_leads(harness: DatabaseHarness):
+    sealed = await harness.start("a", enters=False)
     await asyncio.sleep(0.3)
     assert not sealed.log.is_active
-    leader = await house.start("b")
+    leader = await harness.start("b")
     await until(lambda: leader.log.is_active)
     index = await leader.log.propose(write("k", b"v"))
     assert await sealed.log.until_applied(index, 10)
 
 
-async def test_a_copy_that_is_gone_is_made_again(house: House, tmp_path):
-    store = await house.start("a")
-    await (await house.leader()).log.propose(write("k", b"v"))
-    await house.stop("a")
+async def test_a_copy_that_is_gone_is_made_again(harness: DatabaseHarness, tmp_path):
+    store = await harness.start("a")
+    await (await harness.leader()).log.propose(write("k", b"v"))
+    await harness.stop("a")
     for file in sorted((tmp_path / "a").rglob("*"), reverse=True):
         file.unlink() if file.is_file() else file.rmdir()
-    store = await house.start("a")
+    store = await harness.start("a")
     assert store.backend.get(b"k")[9:] == b"v"
 
 
-async def test_a_database_that_lost_entries_is_refused_with_words(house: House, tmp_path):
-    await house.start("a")
-    index = await (await house.leader()).log.propose(write("k", b"v"))
-    await house.stop("a")
-    await house.sql(f"DELETE FROM {{log}} WHERE index = {index}")
+async def test_a_database_that_lost_entries_is_refused_with_words(harness: DatabaseHarness, tmp_path):
+    await harness.start("a")
+    index = await (await harness.leader()).log.propose(write("k", b"v"))
+    await harness.stop("a")
+    await harness.sql(f"DELETE FROM {{log}} WHERE index = {index}")
     with pytest.raises(
         StoreDamaged, match=rf"applied entry {index}, and the database ends at {index - 1}.*empty {tmp_path}"
     ):
-        await house.start("a")
+        await harness.start("a")
 
 
-async def test_a_database_that_is_away_is_named_without_its_password(house: House, tmp_path):
-    house.url = house.url.replace("app?", "nowhere?")
+async def test_a_database_that_is_away_is_named_without_its_password(harness: DatabaseHarness, tmp_path):
+    harness.url = harness.url.replace("app?", "nowhere?")
     with pytest.raises(StorageError, match='database "nowhere" does not exist') as refused:
-        await house.start("a")
+        await harness.start("a")
     assert "adminpw" not in str(refused.value)
 
 
-async def test_a_node_whose_id_another_one_has_does_not_start(house: House, tmp_path, monkeypatch):
+async def test_a_node_whose_id_another_one_has_does_not_start(harness: DatabaseHarness, tmp_path, monkeypatch):
     monkeypatch.setattr(database, "TWIN_SECONDS", 0.2)
     for name in "ab":
-        await house.start(name)
-    leader = await house.leader()
-    twins = House(tmp_path / "other", house.url, house.table)
+        await harness.start(name)
+    leader = await harness.leader()
+    twins = DatabaseHarness(tmp_path / "other", harness.url, harness.table)
     twins.folder.mkdir()
     for name in "ab":
         with pytest.raises(
@@ -195,34 +195,34 @@ async def test_a_node_whose_id_another_one_has_does_not_start(house: House, tmp_
         ):
             await twins.start(name)
     assert leader.log.is_active
-    elsewhere = House(twins.folder, house.url)
+    elsewhere = DatabaseHarness(twins.folder, harness.url)
     await elsewhere.start("a")  # of another cluster
     await elsewhere.close()
-    await house.stop("a")
-    await house.start("a")
+    await harness.stop("a")
+    await harness.start("a")
 
 
-async def test_the_size_of_the_log_is_known(house: House):
+async def test_the_size_of_the_log_is_known(harness: DatabaseHarness):
     for name in "ab":
-        await house.start(name)
-    leader = await house.leader()
-    other = next(store for store in house.stores.values() if store is not leader)
+        await harness.start(name)
+    leader = await harness.leader()
+    other = next(store for store in harness.stores.values() if store is not leader)
     await leader.log.propose(write("k", bytes(100_000)))
     await until(lambda: leader.log.log_bytes > 100_000)
     assert leader.log.append_seconds.count == 1
     assert other.log.log_bytes == 0
 
 
-async def test_a_copy_of_which_nothing_is_known_is_loaded_anew(house: House):
+async def test_a_copy_of_which_nothing_is_known_is_loaded_anew(harness: DatabaseHarness):
     """As when somebody has copied a part of the folder."""
-    store = await house.start("a")
-    index = await (await house.leader()).log.propose(write("k", b"v"))
-    await house.stop("a")
+    store = await harness.start("a")
+    index = await (await harness.leader()).log.propose(write("k", b"v"))
+    await harness.stop("a")
     (store.folder / "state").unlink()
     copy = LMDBBackend(store.folder / "store")
     copy.apply([(b"k", None)])
     copy.close()
-    store = await house.start("a", enters=False)
+    store = await harness.start("a", enters=False)
     assert store.applied_index >= index
     assert store.backend.get(b"k")[9:] == b"v"
 
@@ -236,10 +236,10 @@ async def test_an_answer_with_a_warning_counts_as_none(postgres: Postgres):
     await asyncio.sleep(0)  # the connection is let go
 
 
-async def test_a_silent_leader_loses_its_lease_and_follows_afterwards(house: House):
-    old = await house.start("a")
-    await house.leader()
-    new = await house.start("b")
+async def test_a_silent_leader_loses_its_lease_and_follows_afterwards(harness: DatabaseHarness):
+    old = await harness.start("a")
+    await harness.leader()
+    new = await harness.start("b")
     old.set_silent(is_silent=True)
     try:
         delayed = old.log.propose(write("delayed", b"v"))

@@ -14,7 +14,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.errors import NotActive
 
 
-class House:
+class PeriodicHarness:
     """Mounts whose engines do what the test says; `visited` tells who was asked."""
 
     def __init__(self, **works):
@@ -48,7 +48,7 @@ class House:
 
 
 async def test_only_mounts_in_service_that_have_work_are_visited():
-    assert await House(one=None, idle=None, tainted=None, two=None).sweep() == ["one", "two"]
+    assert await PeriodicHarness(one=None, idle=None, tainted=None, two=None).sweep() == ["one", "two"]
 
 
 async def test_one_that_fails_does_not_keep_the_others_from_their_work():
@@ -58,8 +58,8 @@ async def test_one_that_fails_does_not_keep_the_others_from_their_work():
     async def standby():
         raise NotActive("not active")
 
-    house = House(unknown=BadRequest("no such type"), broken=broken, standby=standby, last=None)
-    assert await house.sweep() == ["broken", "standby", "last"]
+    harness = PeriodicHarness(unknown=BadRequest("no such type"), broken=broken, standby=standby, last=None)
+    assert await harness.sweep() == ["broken", "standby", "last"]
 
 
 async def test_one_that_takes_long_is_broken_off(monkeypatch):
@@ -73,7 +73,7 @@ async def test_one_that_takes_long_is_broken_off(monkeypatch):
             cancelled.append("slow")
             raise
 
-    assert await House(slow=slow, last=None).sweep() == ["slow", "last"]
+    assert await PeriodicHarness(slow=slow, last=None).sweep() == ["slow", "last"]
     assert cancelled == ["slow"]
 
 
@@ -87,15 +87,15 @@ async def test_one_that_takes_long_delays_no_other(monkeypatch):
     async def last():
         others.set()
 
-    assert await House(slow=slow, also_slow=slow, last=last).sweep() == ["slow", "also_slow", "last"]
+    assert await PeriodicHarness(slow=slow, also_slow=slow, last=last).sweep() == ["slow", "also_slow", "last"]
 
 
 async def test_a_mount_may_be_removed_while_another_works():
     async def remove():
-        house.table = {}
+        harness.table = {}
 
-    house = House(one=remove, two=None)
-    assert await house.sweep() == ["one"]
+    harness = PeriodicHarness(one=remove, two=None)
+    assert await harness.sweep() == ["one"]
 
 
 async def test_the_rounds_are_made_while_the_node_is_unsealed(node):

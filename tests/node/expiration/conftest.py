@@ -1,9 +1,9 @@
 import pytest
-from support.token_house import TokenHouse
+from support.token_harness import TokenHarness
 
 
 @pytest.fixture
-async def house():
-    house = await TokenHouse.open()
-    yield house
-    await house.close()
+async def harness():
+    harness = await TokenHarness.open()
+    yield harness
+    await harness.close()

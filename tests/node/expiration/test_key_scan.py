@@ -1,17 +1,17 @@
-from support.token_house import Stretches
+from support.token_harness import Stretches
 
 from strongroom_node.expiration import key_scan
 
 
-async def test_requests_have_their_turn_while_many_keys_are_counted(house, monkeypatch):
+async def test_requests_have_their_turn_while_many_keys_are_counted(harness, monkeypatch):
     monkeypatch.setattr(key_scan, "PAGE", 4)
-    with house.index.view.transaction() as tx:
+    with harness.index.view.transaction() as tx:
         for number in range(18):
             tx.put(f"held/a/{number:02d}", b"")
         tx.put("held/b/00", b"")
     await tx.commit()
-    stretches = Stretches(house.index.view.walk)
-    monkeypatch.setattr(type(house.index.view), "walk", lambda _view, *given: stretches(*given))
-    assert await house.worker.systems.waiting("a") == 18
+    stretches = Stretches(harness.index.view.walk)
+    monkeypatch.setattr(type(harness.index.view), "walk", lambda _view, *given: stretches(*given))
+    assert await harness.worker.systems.waiting("a") == 18
     assert (sum(stretches.counts), max(stretches.counts)) == (5, 1)
-    assert await key_scan.number_of(house.index.view, "held/c") == 0
+    assert await key_scan.number_of(harness.index.view, "held/c") == 0

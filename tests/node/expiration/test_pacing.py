@@ -19,7 +19,7 @@ async def test_work_that_shares_its_turns_never_has_two_at_a_time():
     assert min(pauses) >= TURN_SECONDS / 2  # the loop counts whole milliseconds
 
 
-async def test_the_first_change_waits_for_nothing(house, monkeypatch):
+async def test_the_first_change_waits_for_nothing(harness, monkeypatch):
     pauses = []
     sleep = asyncio.sleep
 
@@ -29,10 +29,10 @@ async def test_the_first_change_waits_for_nothing(house, monkeypatch):
 
     monkeypatch.setattr(asyncio, "sleep", note)
     monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: 100.0)
-    commits = Commits(house.index.turns)
+    commits = Commits(harness.index.turns)
     for number in range(3):
         await commits.turn()
-        with house.index.view.transaction() as tx:
+        with harness.index.view.transaction() as tx:
             if number == 0:
                 tx.put("a", b"")
         commits.add(tx)
@@ -40,11 +40,11 @@ async def test_the_first_change_waits_for_nothing(house, monkeypatch):
     assert pauses == [0, pytest.approx(TURN_SECONDS), 0]  # behind a change, and behind a look
 
 
-async def test_many_requests_with_one_change_each_do_not_wait_for_each_other(house, monkeypatch):
-    tokens = [entry.key for _, entry in [await house.token() for _ in range(3)]]
-    _, owner = await house.token()
+async def test_many_requests_with_one_change_each_do_not_wait_for_each_other(harness, monkeypatch):
+    tokens = [entry.key for _, entry in [await harness.token() for _ in range(3)]]
+    _, owner = await harness.token()
     for _ in range(3):
-        await house.lease(owner)
+        await harness.lease(owner)
     pauses = []
     sleep = asyncio.sleep
 
@@ -53,7 +53,7 @@ async def test_many_requests_with_one_change_each_do_not_wait_for_each_other(hou
         await sleep(0)
 
     monkeypatch.setattr(asyncio, "sleep", note)
-    await asyncio.gather(*map(house.tokens.revoke, tokens))
-    await house.leases.revoke_prefix("db")
+    await asyncio.gather(*map(harness.tokens.revoke, tokens))
+    await harness.leases.revoke_prefix("db")
     assert pauses
     assert not any(pauses)

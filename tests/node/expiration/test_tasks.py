@@ -15,9 +15,9 @@ KEY = task_key("fake_1234", "rotate", "app/one")
 class Engine:
     """Answers with what the test says, in order; `done` has the names."""
 
-    def __init__(self, house, *answers):
-        self.house, self.answers, self.done = house, list(answers), []
-        house.run_task = self.run
+    def __init__(self, harness, *answers):
+        self.harness, self.answers, self.done = harness, list(answers), []
+        harness.run_task = self.run
 
     async def run(self, accessor, kind, name):
         assert (accessor, kind) == ("fake_1234", "rotate")
@@ -25,68 +25,68 @@ class Engine:
         answer = self.answers.pop(0) if self.answers else None
         if isinstance(answer, Exception):
             raise answer
-        return None if answer is None else self.house.clock() + answer
+        return None if answer is None else self.harness.clock() + answer
 
 
-async def schedule(house, at, key=KEY, system=""):
-    with house.barrier.view("logical/u1/").transaction() as tx:
+async def schedule(harness, at, key=KEY, system=""):
+    with harness.barrier.view("logical/u1/").transaction() as tx:
         tx.put("role", b"x")
-        house.tasks.put(tx, key, Task(at=at, system=system) if at else None)
+        harness.tasks.put(tx, key, Task(at=at, system=system) if at else None)
     await tx.commit()
 
 
-async def test_a_task_is_done_at_its_time_and_again_when_it_says(house):
-    engine = Engine(house, 30)
-    await schedule(house, house.clock() + 10)
-    assert await house.worker.sweep() == pytest.approx(house.clock() + 10, abs=0.002)
+async def test_a_task_is_done_at_its_time_and_again_when_it_says(harness):
+    engine = Engine(harness, 30)
+    await schedule(harness, harness.clock() + 10)
+    assert await harness.worker.sweep() == pytest.approx(harness.clock() + 10, abs=0.002)
     assert engine.done == []
-    house.clock.pass_(10.01)
-    house.attach()  # another node took over
-    assert await house.worker.sweep() == pytest.approx(house.clock() + 30, abs=0.002)
+    harness.clock.pass_(10.01)
+    harness.attach()  # another node took over
+    assert await harness.worker.sweep() == pytest.approx(harness.clock() + 30, abs=0.002)
     assert engine.done == ["app/one"]
-    house.clock.pass_(30.01)
-    assert await house.worker.sweep() is None
+    harness.clock.pass_(30.01)
+    assert await harness.worker.sweep() is None
     assert engine.done == ["app/one"] * 2
-    assert house.records() == []
+    assert harness.records() == []
 
 
-async def test_scheduling_again_moves_a_task_and_none_forgets_it(house):
-    engine = Engine(house)
-    await schedule(house, house.clock() + 10)
-    await schedule(house, house.clock() + 50)
-    house.clock.pass_(20)
-    await house.worker.sweep()
-    assert (engine.done, len(house.index.view.walk("when"))) == ([], 1)
-    await schedule(house, 0.0)
-    assert house.records() == []
+async def test_scheduling_again_moves_a_task_and_none_forgets_it(harness):
+    engine = Engine(harness)
+    await schedule(harness, harness.clock() + 10)
+    await schedule(harness, harness.clock() + 50)
+    harness.clock.pass_(20)
+    await harness.worker.sweep()
+    assert (engine.done, len(harness.index.view.walk("when"))) == ([], 1)
+    await schedule(harness, 0.0)
+    assert harness.records() == []
 
 
-async def test_a_failure_is_tried_again_and_an_outage_counts_for_nothing(house):
-    engine = Engine(house, RuntimeError("refused"), RuntimeError("refused"), SystemUnreachable("away"), 1000)
-    await schedule(house, house.clock() + 1)
+async def test_a_failure_is_tried_again_and_an_outage_counts_for_nothing(harness):
+    engine = Engine(harness, RuntimeError("refused"), RuntimeError("refused"), SystemUnreachable("away"), 1000)
+    await schedule(harness, harness.clock() + 1)
     waits = []
     for _ in range(4):
-        house.clock.at = (await house.worker.sweep()) + 0.01
-        waits.append(await house.worker.sweep() - house.clock())
+        harness.clock.at = (await harness.worker.sweep()) + 0.01
+        waits.append(await harness.worker.sweep() - harness.clock())
         if len(waits) == 3:
-            assert house.tasks.get(KEY) == Task(at=house.tasks.get(KEY).at, attempts=2, error="away")
+            assert harness.tasks.get(KEY) == Task(at=harness.tasks.get(KEY).at, attempts=2, error="away")
     assert [round(wait) for wait in waits] == [10, 20, 60, 1000]
-    assert house.tasks.get(KEY).attempts == 0
+    assert harness.tasks.get(KEY).attempts == 0
     assert engine.done == ["app/one"] * 4
     assert [retry_seconds(attempts) for attempts in (1, 5, 9, 10, 1000)] == [10, 160, 2560, 3600, 3600]
 
 
-async def test_an_engine_that_schedules_during_its_task_has_the_last_word(house):
+async def test_an_engine_that_schedules_during_its_task_has_the_last_word(harness):
     async def run(accessor, kind, name):
-        await schedule(house, house.clock() + 500)
-        return house.clock() + 5
+        await schedule(harness, harness.clock() + 500)
+        return harness.clock() + 5
 
-    house.run_task = run
-    await schedule(house, house.clock() - 1)
-    assert await house.worker.sweep() == pytest.approx(house.clock() + 500, abs=0.002)
+    harness.run_task = run
+    await schedule(harness, harness.clock() - 1)
+    assert await harness.worker.sweep() == pytest.approx(harness.clock() + 500, abs=0.002)
 
 
-async def test_a_system_that_does_not_answer_delays_only_its_own_tasks(house, monkeypatch):
+async def test_a_system_that_does_not_answer_delays_only_its_own_tasks(harness, monkeypatch):
     monkeypatch.setattr(tasks_module, "AT_ONCE_MAX", 2)
     go, done = asyncio.Event(), []
 
@@ -95,17 +95,17 @@ async def test_a_system_that_does_not_answer_delays_only_its_own_tasks(house, mo
             await go.wait()
         done.append(name)
 
-    house.run_task = run
+    harness.run_task = run
     for number in range(4):
-        await schedule(house, house.clock() - 2, task_key("a", "rotate", f"slow{number}"), "slow")
-        await schedule(house, house.clock() - 1, task_key("a", "rotate", f"quick{number}"), f"pg{number}")
-    await house.worker.scan()
+        await schedule(harness, harness.clock() - 2, task_key("a", "rotate", f"slow{number}"), "slow")
+        await schedule(harness, harness.clock() - 1, task_key("a", "rotate", f"quick{number}"), f"pg{number}")
+    await harness.worker.scan()
     while len(done) < 4:
         await asyncio.sleep(0)
     assert sorted(done) == [f"quick{number}" for number in range(4)]
     go.set()
-    await house.worker.sweep()
-    house.clock.pass_(11)
-    await house.worker.sweep()
+    await harness.worker.sweep()
+    harness.clock.pass_(11)
+    await harness.worker.sweep()
     assert len(done) == 8
-    assert house.records() == []
+    assert harness.records() == []

@@ -5,7 +5,7 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.token_house import DAY, LIMITS, Stretches, TokenHouse
+from support.token_harness import DAY, LIMITS, Stretches, TokenHarness
 
 from strongroom_node.expiration import queue as queue_module
 from strongroom_node.expiration import revocation as removal_module
@@ -17,268 +17,268 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.response import Response, Secret
 
 
-async def test_what_has_ended_is_swept_and_the_next_end_told(house):
-    _, entry = await house.token(ttl=DAY)
-    first = (await house.lease(entry, ttl=100)).secret.lease_id
-    second = (await house.lease(entry, ttl=200)).secret.lease_id
-    next_at = await house.worker.sweep()
-    assert next_at == pytest.approx(house.clock() + 100, abs=0.002)
-    house.clock.pass_(100)
-    await house.worker.sweep()
-    assert house.revoked == [first]
-    house.clock.pass_(100)
-    await house.worker.sweep()
-    assert house.revoked == [first, second]
+async def test_what_has_ended_is_swept_and_the_next_end_told(harness):
+    _, entry = await harness.token(ttl=DAY)
+    first = (await harness.lease(entry, ttl=100)).secret.lease_id
+    second = (await harness.lease(entry, ttl=200)).secret.lease_id
+    next_at = await harness.worker.sweep()
+    assert next_at == pytest.approx(harness.clock() + 100, abs=0.002)
+    harness.clock.pass_(100)
+    await harness.worker.sweep()
+    assert harness.revoked == [first]
+    harness.clock.pass_(100)
+    await harness.worker.sweep()
+    assert harness.revoked == [first, second]
 
 
-async def test_an_ended_token_takes_its_leases_along(house):
-    _, entry = await house.token(ttl=50)
-    _, child = await house.token(entry, ttl=5000)
-    lease_ids = {(await house.lease(owner)).secret.lease_id for owner in (entry, child)}
-    house.clock.pass_(50)
-    await house.worker.sweep()
-    assert set(house.revoked) == lease_ids
-    assert house.records() == []
+async def test_an_ended_token_takes_its_leases_along(harness):
+    _, entry = await harness.token(ttl=50)
+    _, child = await harness.token(entry, ttl=5000)
+    lease_ids = {(await harness.lease(owner)).secret.lease_id for owner in (entry, child)}
+    harness.clock.pass_(50)
+    await harness.worker.sweep()
+    assert set(harness.revoked) == lease_ids
+    assert harness.records() == []
 
 
-async def test_a_new_process_goes_on_at_once(house):
-    _, entry = await house.token(ttl=DAY)
+async def test_a_new_process_goes_on_at_once(harness):
+    _, entry = await harness.token(ttl=DAY)
     for _ in range(5):
-        await house.lease(entry, ttl=10)
-    house.clock.pass_(11)
-    house.attach()
-    await house.worker.sweep()
-    assert len(house.revoked) == 5
+        await harness.lease(entry, ttl=10)
+    harness.clock.pass_(11)
+    harness.attach()
+    await harness.worker.sweep()
+    assert len(harness.revoked) == 5
 
 
-async def test_a_failing_revocation_is_tried_six_times_then_given_up(house):
-    _, entry = await house.token(ttl=DAY)
-    lease_id = (await house.lease(entry, ttl=10)).secret.lease_id
-    house.failing[lease_id] = RuntimeError("role does not exist")
-    house.clock.pass_(10.002)
+async def test_a_failing_revocation_is_tried_six_times_then_given_up(harness):
+    _, entry = await harness.token(ttl=DAY)
+    lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
+    harness.failing[lease_id] = RuntimeError("role does not exist")
+    harness.clock.pass_(10.002)
     tries = []
     for _ in range(20):
-        next_at = await house.worker.sweep()
-        lease = house.leases.get(lease_id)
+        next_at = await harness.worker.sweep()
+        lease = harness.leases.get(lease_id)
         if lease.is_irrevocable:
             break
-        tries.append(round(next_at - house.clock()))
-        house.clock.at = next_at
-        house.attach()  # the count is in the store, not in the process
+        tries.append(round(next_at - harness.clock()))
+        harness.clock.at = next_at
+        harness.attach()  # the count is in the store, not in the process
     assert tries == [10, 20, 40, 80, 160]
     assert lease.attempts == 6
     assert "role does not exist" in lease.error
-    house.clock.pass_(10_000)
-    assert await house.worker.sweep() is not None  # the token's own end
-    assert house.leases.irrevocable()[0].id == lease_id
+    harness.clock.pass_(10_000)
+    assert await harness.worker.sweep() is not None  # the token's own end
+    assert harness.leases.irrevocable()[0].id == lease_id
 
 
-async def test_a_lease_that_works_again_is_revoked(house):
-    _, entry = await house.token(ttl=DAY)
-    lease_id = (await house.lease(entry, ttl=10)).secret.lease_id
-    house.failing[lease_id] = RuntimeError("away")
-    house.clock.pass_(11)
-    await house.worker.sweep()
-    house.failing.clear()
-    house.clock.pass_(11)
-    await house.worker.sweep()
-    assert house.revoked == [lease_id]
-    assert house.leases.get(lease_id) is None
+async def test_a_lease_that_works_again_is_revoked(harness):
+    _, entry = await harness.token(ttl=DAY)
+    lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
+    harness.failing[lease_id] = RuntimeError("away")
+    harness.clock.pass_(11)
+    await harness.worker.sweep()
+    harness.failing.clear()
+    harness.clock.pass_(11)
+    await harness.worker.sweep()
+    assert harness.revoked == [lease_id]
+    assert harness.leases.get(lease_id) is None
 
 
-async def test_a_mount_that_does_not_answer_does_not_hold_up_the_others(house, monkeypatch):
+async def test_a_mount_that_does_not_answer_does_not_hold_up_the_others(harness, monkeypatch):
     monkeypatch.setattr(removal_module, "REMOVAL_SECONDS_MAX", 0.01)
     monkeypatch.setattr(queue_module, "AT_ONCE_MAX", 4)
     monkeypatch.setattr(queue_module, "WAITING_MAX", 6)
     monkeypatch.setattr(worker_module, "BATCH", 4)
     slow = Mount(uuid="u2", path="slow/", type="fake", accessor="slow_1")
-    _, entry = await house.token(ttl=DAY)
+    _, entry = await harness.token(ttl=DAY)
     for _ in range(10):
-        await house.lease(entry, path="slow/x", mount=slow, ttl=10)
-    quick = [(await house.lease(entry, ttl=20)).secret.lease_id for _ in range(3)]
+        await harness.lease(entry, path="slow/x", mount=slow, ttl=10)
+    quick = [(await harness.lease(entry, ttl=20)).secret.lease_id for _ in range(3)]
     called = []
 
     async def revoke(lease):
         if lease.mount == "slow/":
             called.append(lease.id)
             await asyncio.Event().wait()
-        house.revoked.append(lease.id)
+        harness.revoked.append(lease.id)
 
-    house.revoke_secret = revoke
-    house.clock.pass_(21)
-    await house.worker.sweep()
-    assert sorted(house.revoked) == sorted(quick)
+    harness.revoke_secret = revoke
+    harness.clock.pass_(21)
+    await harness.worker.sweep()
+    assert sorted(harness.revoked) == sorted(quick)
     assert len(called) == 4
-    assert [house.leases.get(f"slow/x/{name}").attempts for name in house.leases.list_page("slow/x")] == [0] * 10
+    assert [harness.leases.get(f"slow/x/{name}").attempts for name in harness.leases.list_page("slow/x")] == [0] * 10
 
 
-async def test_stale_entries_are_forgotten(house):
-    _, entry = await house.token(ttl=DAY)
-    lease_id = (await house.lease(entry, ttl=DAY)).secret.lease_id
-    with house.index.view.transaction() as tx:
-        house.index.set_due(tx, "gone/x", 0.0, 5.0)
-        house.index.set_due(tx, "gone/y", 0.0, 6.0, "hgone")
-        house.index.set_due(tx, lease_id, 0.0, 7.0)
-        house.index.set_due(tx, entry.lease_id, 0.0, 8.0, entry.key)
+async def test_stale_entries_are_forgotten(harness):
+    _, entry = await harness.token(ttl=DAY)
+    lease_id = (await harness.lease(entry, ttl=DAY)).secret.lease_id
+    with harness.index.view.transaction() as tx:
+        harness.index.set_due(tx, "gone/x", 0.0, 5.0)
+        harness.index.set_due(tx, "gone/y", 0.0, 6.0, "hgone")
+        harness.index.set_due(tx, lease_id, 0.0, 7.0)
+        harness.index.set_due(tx, entry.lease_id, 0.0, 8.0, entry.key)
     await tx.commit()
-    await house.worker.sweep()
-    assert house.revoked == []
-    assert house.tokens.stored(entry.key) is not None
-    assert len(house.index.page(10)) == 2
+    await harness.worker.sweep()
+    assert harness.revoked == []
+    assert harness.tokens.stored(entry.key) is not None
+    assert len(harness.index.page(10)) == 2
 
 
-async def test_it_wakes_when_an_earlier_end_is_registered(house):
-    _, entry = await house.token(ttl=DAY)
+async def test_it_wakes_when_an_earlier_end_is_registered(harness):
+    _, entry = await harness.token(ttl=DAY)
     done = asyncio.Event()
 
     async def revoke(lease):
-        house.revoked.append(lease.id)
+        harness.revoked.append(lease.id)
         done.set()
 
-    house.revoke_secret = revoke
+    harness.revoke_secret = revoke
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        task = group.create_task(house.worker.run())
+        task = group.create_task(harness.worker.run())
         await asyncio.sleep(0)
-        response = await house.lease(entry, ttl=100)
-        await house.leases.revoke_later(response.secret.lease_id)
+        response = await harness.lease(entry, ttl=100)
+        await harness.leases.revoke_later(response.secret.lease_id)
         await done.wait()
         done.clear()
-        second = await house.lease(entry, ttl=100)
+        second = await harness.lease(entry, ttl=100)
         await asyncio.sleep(0)
-        await house.tokens.revoke(entry.key)
+        await harness.tokens.revoke(entry.key)
         await done.wait()
         task.cancel()
-    assert house.revoked == [response.secret.lease_id, second.secret.lease_id]
+    assert harness.revoked == [response.secret.lease_id, second.secret.lease_id]
 
 
-async def test_it_wakes_for_an_end_that_was_announced_before_it_was_committed(house):
-    _, entry = await house.token(ttl=DAY)
+async def test_it_wakes_for_an_end_that_was_announced_before_it_was_committed(harness):
+    _, entry = await harness.token(ttl=DAY)
     done = asyncio.Event()
 
     async def revoke(lease):
         done.set()
 
-    house.revoke_secret = revoke
+    harness.revoke_secret = revoke
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        task = group.create_task(house.worker.run())
+        task = group.create_task(harness.worker.run())
         await asyncio.sleep(0)
-        await house.lease(entry, ttl=0.05)
+        await harness.lease(entry, ttl=0.05)
         await asyncio.sleep(0)
-        house.clock.pass_(1)
+        harness.clock.pass_(1)
         await done.wait()
         task.cancel()
 
 
-async def test_it_rests_while_the_store_refuses(house):
+async def test_it_rests_while_the_store_refuses(harness):
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        house.barrier.seal()
-        task = group.create_task(house.worker.run())
+        harness.barrier.seal()
+        task = group.create_task(harness.worker.run())
         for _ in range(5):
             await asyncio.sleep(0)
         assert not task.done()
         task.cancel()
 
 
-async def test_tidying_runs_in_the_background_once(house):
-    _, entry = await house.token(ttl=DAY)
-    lease_id = (await house.lease(entry)).secret.lease_id
-    with house.index.view.transaction() as tx:
+async def test_tidying_runs_in_the_background_once(harness):
+    _, entry = await harness.token(ttl=DAY)
+    lease_id = (await harness.lease(entry)).secret.lease_id
+    with harness.index.view.transaction() as tx:
         tx.put("token/hgone/abc", b"gone/x")
-        tx.put("id/auth/gone/hgone", house_token_lease())
-        tx.at(house.tokens.view).delete("id/" + entry.key)
+        tx.put("id/auth/gone/hgone", harness_token_lease())
+        tx.at(harness.tokens.view).delete("id/" + entry.key)
     await tx.commit()
-    assert house.worker.start_tidy("leases")
-    assert not house.worker.start_tidy("leases")
-    assert house.worker.start_tidy("tokens")
+    assert harness.worker.start_tidy("leases")
+    assert not harness.worker.start_tidy("leases")
+    assert harness.worker.start_tidy("tokens")
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        task = group.create_task(house.worker.run())
-        while any(not key.startswith("lease/due/") for key in house.records()):
+        task = group.create_task(harness.worker.run())
+        while any(not key.startswith("lease/due/") for key in harness.records()):
             await asyncio.sleep(0.001)
         task.cancel()
-    assert house.revoked == [lease_id]
-    house.clock.pass_(DAY)
-    await house.worker.sweep()
-    assert house.records() == []
-    assert house.worker.start_tidy("leases")
+    assert harness.revoked == [lease_id]
+    harness.clock.pass_(DAY)
+    await harness.worker.sweep()
+    assert harness.records() == []
+    assert harness.worker.start_tidy("leases")
 
 
-async def test_tidying_passes_over_records_that_cannot_be_read(house):
-    _, broken = await house.token(ttl=DAY)
-    _, gone = await house.token(ttl=DAY)
-    damaged = (await house.lease(broken)).secret.lease_id
-    lost = (await house.lease(gone)).secret.lease_id
-    tokens = house.tokens.view.prefix
-    with house.barrier.view("").transaction() as tx:
+async def test_tidying_passes_over_records_that_cannot_be_read(harness):
+    _, broken = await harness.token(ttl=DAY)
+    _, gone = await harness.token(ttl=DAY)
+    damaged = (await harness.lease(broken)).secret.lease_id
+    lost = (await harness.lease(gone)).secret.lease_id
+    tokens = harness.tokens.view.prefix
+    with harness.barrier.view("").transaction() as tx:
         for key in (f"{tokens}id/{broken.key}", f"{tokens}accessor/broken", f"lease/id/{damaged}"):
             tx.put(key, b"\xff")
         tx.delete(f"{tokens}id/{gone.key}")
     await tx.commit()
     for what in ("leases", "tokens"):
-        assert house.worker.start_tidy(what)
+        assert harness.worker.start_tidy(what)
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        task = group.create_task(house.worker.run())
-        while not all(house.worker.start_tidy(what) for what in ("leases", "tokens")):
+        task = group.create_task(harness.worker.run())
+        while not all(harness.worker.start_tidy(what) for what in ("leases", "tokens")):
             await asyncio.sleep(0.001)
         task.cancel()
-    await house.worker.sweep()
-    assert house.revoked == [lost]
+    await harness.worker.sweep()
+    assert harness.revoked == [lost]
 
 
-async def test_requests_have_their_turn_while_sound_leases_are_tidied(house, monkeypatch):
-    _, entry = await house.token(ttl=DAY)
+async def test_requests_have_their_turn_while_sound_leases_are_tidied(harness, monkeypatch):
+    _, entry = await harness.token(ttl=DAY)
     for _ in range(20):
-        await house.lease(entry)
+        await harness.lease(entry)
     monkeypatch.setattr(tidy_module, "PAGE", 4)
-    read = Stretches(house.barrier.read)
-    monkeypatch.setattr(house.barrier, "read", read)
-    tidy = tidy_module.LeaseTidy(house.leases, house.tokens, house.index)
+    read = Stretches(harness.barrier.read)
+    monkeypatch.setattr(harness.barrier, "read", read)
+    tidy = tidy_module.LeaseTidy(harness.leases, harness.tokens, harness.index)
     assert await tidy.run() == 0
     assert 0 < max(read.counts) <= 4 * 4  # the lease, its token, and where it stands in two indexes
 
 
-def house_token_lease():
+def harness_token_lease():
     return encode_lease(Lease(id="auth/gone/hgone", path="auth/gone", token="hgone"))
 
 
-async def test_memory_is_one_page_whatever_is_due(house, monkeypatch):
+async def test_memory_is_one_page_whatever_is_due(harness, monkeypatch):
     monkeypatch.setattr(worker_module, "BATCH", 16)
     for _ in range(100):
-        await house.token(ttl=10)
+        await harness.token(ttl=10)
     pages = []
-    original = house.index.page
+    original = harness.index.page
 
     def page(limit, until, after):
         pages.append(limit)
         return original(limit, until, after)
 
-    house.index.page = page
-    house.clock.pass_(11)
-    await house.worker.sweep()
-    assert house.records() == []
+    harness.index.page = page
+    harness.clock.pass_(11)
+    await harness.worker.sweep()
+    assert harness.records() == []
     assert set(pages) == {17}
 
 
-async def test_what_ends_one_after_another_ends_in_few_rounds(house, monkeypatch):
+async def test_what_ends_one_after_another_ends_in_few_rounds(harness, monkeypatch):
     """Each round is a commit, which costs a cluster as much as dozens of requests. However slow the machine is, they
     begin so far apart."""
     pause = 0.05
     monkeypatch.setattr(worker_module, "ROUND_SECONDS", pause)
     for ttl in range(1, 21):
-        await house.token(ttl=ttl)
+        await harness.token(ttl=ttl)
     rounds = []
-    original = house.worker.scan
+    original = harness.worker.scan
 
     async def scan():
         rounds.append(time.monotonic())
         return await original()
 
-    house.worker.scan = scan
-    task = asyncio.ensure_future(house.worker.run())
+    harness.worker.scan = scan
+    task = asyncio.ensure_future(harness.worker.run())
     try:
         async with asyncio.timeout(60):
-            while house.records():
-                house.clock.pass_(0.05)
-                house.index.wake()
+            while harness.records():
+                harness.clock.pass_(0.05)
+                harness.index.wake()
                 await asyncio.sleep(0)
     finally:
         task.cancel()
@@ -301,72 +301,72 @@ def test_the_leases_are_as_the_model(plan):
 
 async def compare(plan):
     """The model: a lease lives until its end was seen by a sweep, or it was revoked."""
-    house = await TokenHouse.open()
-    _, entry = await house.token(ttl=10 * DAY)
+    harness = await TokenHarness.open()
+    _, entry = await harness.token(ttl=10 * DAY)
     ends, gone = {}, set()
 
     def swept():
-        gone.update(lease_id for lease_id, end in ends.items() if end + 0.002 <= house.clock())
+        gone.update(lease_id for lease_id, end in ends.items() if end + 0.002 <= harness.clock())
 
     try:
         for what, number in plan:
             living = sorted(set(ends) - gone)
             chosen = living[number % len(living)] if living else None
             if what == "lease":
-                ends[(await house.lease(entry, ttl=number)).secret.lease_id] = house.clock() + number
+                ends[(await harness.lease(entry, ttl=number)).secret.lease_id] = harness.clock() + number
             elif what == "pass":
-                house.clock.pass_(number + 0.01)
+                harness.clock.pass_(number + 0.01)
             elif what == "sweep":
-                await house.worker.sweep()
+                await harness.worker.sweep()
                 swept()
             elif what == "token":
-                await house.token(ttl=number)
-            elif chosen is not None and what == "renew" and ends[chosen] > house.clock():
-                await house.leases.renew(chosen, number, renewing, lambda _: LIMITS)
-                ends[chosen] = house.clock() + number
+                await harness.token(ttl=number)
+            elif chosen is not None and what == "renew" and ends[chosen] > harness.clock():
+                await harness.leases.renew(chosen, number, renewing, lambda _: LIMITS)
+                ends[chosen] = harness.clock() + number
             elif chosen is not None and what == "revoke":
-                await house.leases.revoke(chosen)
+                await harness.leases.revoke(chosen)
                 gone.add(chosen)
             elif chosen is not None and what == "later":
-                await house.leases.revoke_later(chosen)
+                await harness.leases.revoke_later(chosen)
                 ends[chosen] = 0.0
-            assert {lease_id for lease_id in ends if house.leases.get(lease_id) is not None} == set(ends) - gone
-        assert sorted(house.revoked) == sorted(gone)
+            assert {lease_id for lease_id in ends if harness.leases.get(lease_id) is not None} == set(ends) - gone
+        assert sorted(harness.revoked) == sorted(gone)
     finally:
-        await house.close()
+        await harness.close()
 
 
 async def renewing(lease, increment):
     return Response(secret=Secret(kind="creds", ttl=600.0))
 
 
-async def test_a_record_that_cannot_be_read_does_not_keep_the_others_waiting(house):
-    _, broken = await house.token(ttl=10)
-    _, parent = await house.token(ttl=10)
-    _, child = await house.token(parent, ttl=DAY)
-    _, owner = await house.token(ttl=DAY)
-    damaged = (await house.lease(owner, ttl=10)).secret.lease_id
-    good = (await house.lease(owner, ttl=10)).secret.lease_id
-    _, ends = await house.token(ttl=10)
-    with house.barrier.view("").transaction() as tx:
+async def test_a_record_that_cannot_be_read_does_not_keep_the_others_waiting(harness):
+    _, broken = await harness.token(ttl=10)
+    _, parent = await harness.token(ttl=10)
+    _, child = await harness.token(parent, ttl=DAY)
+    _, owner = await harness.token(ttl=DAY)
+    damaged = (await harness.lease(owner, ttl=10)).secret.lease_id
+    good = (await harness.lease(owner, ttl=10)).secret.lease_id
+    _, ends = await harness.token(ttl=10)
+    with harness.barrier.view("").transaction() as tx:
         for key in (f"token/id/{broken.key}", f"token/id/{child.key}", f"lease/id/{damaged}"):
             tx.put(key, b"\xff")
     await tx.commit()
-    house.clock.pass_(11)
-    next_at = await house.worker.sweep()
-    assert next_at > house.clock() + 60
-    assert house.revoked == [good]
-    assert house.tokens.stored(ends.key) is None
+    harness.clock.pass_(11)
+    next_at = await harness.worker.sweep()
+    assert next_at > harness.clock() + 60
+    assert harness.revoked == [good]
+    assert harness.tokens.stored(ends.key) is None
 
 
-def test_what_is_stored_prints_without_secrets(house):
+def test_what_is_stored_prints_without_secrets(harness):
     assert "s3cret" not in repr(Lease(id="x", path="x", internal={"password": "s3cret"}))
 
 
-async def test_leases_of_the_first_release_are_taken_over(house):
+async def test_leases_of_the_first_release_are_taken_over(harness):
     """As that release stored them: one that ends, one that it gave up, one that was revoked with its token."""
-    _, entry = await house.token(ttl=DAY)
-    now = house.clock()
+    _, entry = await harness.token(ttl=DAY)
+    now = harness.clock()
     common = {
         "path": "db/creds/app",
         "token": entry.key,
@@ -380,7 +380,7 @@ async def test_leases_of_the_first_release_are_taken_over(house):
         "db/creds/app/given-up": {"attempts": 6, "error": "away", "is_irrevocable": True},
         "db/creds/app/revoked": {"due": 1.0},
     }
-    with house.index.view.transaction() as tx:
+    with harness.index.view.transaction() as tx:
         for lease_id, more in stored.items():
             tx.put("id/" + lease_id, msgspec.msgpack.encode({"id": lease_id, **common, **times, **more}))
             if "due" in more:
@@ -388,16 +388,16 @@ async def test_leases_of_the_first_release_are_taken_over(house):
         tx.put("irrevocable/db/creds/app/given-up", b"")
     await tx.commit()
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        task = group.create_task(house.worker.run())
-        while len(house.revoked) < 2:
+        task = group.create_task(harness.worker.run())
+        while len(harness.revoked) < 2:
             await asyncio.sleep(0.001)
-        assert sorted(house.revoked) == ["db/creds/app/given-up", "db/creds/app/revoked"]
-        house.clock.pass_(99)
-        await house.worker.scan()
-        assert len(house.revoked) == 2
-        house.clock.pass_(1.01)
-        while house.leases.list_page("db"):
-            house.index.wake()
+        assert sorted(harness.revoked) == ["db/creds/app/given-up", "db/creds/app/revoked"]
+        harness.clock.pass_(99)
+        await harness.worker.scan()
+        assert len(harness.revoked) == 2
+        harness.clock.pass_(1.01)
+        while harness.leases.list_page("db"):
+            harness.index.wake()
             await asyncio.sleep(0.001)
         task.cancel()
-    assert len(house.revoked) == 3
+    assert len(harness.revoked) == 3

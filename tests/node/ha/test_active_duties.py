@@ -26,7 +26,7 @@ class Log:
             listener(state)
 
 
-class House:
+class DutiesHarness:
     def __init__(self, state: Leadership = Leadership.STANDBY) -> None:
         self.log = Log(state)
         self.events = []
@@ -51,93 +51,93 @@ class House:
 
 
 async def test_duties_have_begun_when_an_active_node_was_started() -> None:
-    house = House(Leadership.ACTIVE)
-    await house.activity.start()
-    assert house.events == ["begin"]
-    assert house.activity.is_on_duty
-    await house.activity.stop()
-    assert house.events == ["begin", "end"]
-    await house.activity.stop()
+    harness = DutiesHarness(Leadership.ACTIVE)
+    await harness.activity.start()
+    assert harness.events == ["begin"]
+    assert harness.activity.is_on_duty
+    await harness.activity.stop()
+    assert harness.events == ["begin", "end"]
+    await harness.activity.stop()
 
 
 async def test_a_start_tells_what_failed() -> None:
-    house = House(Leadership.ACTIVE)
-    house.failures = [ValueError("broken")]
+    harness = DutiesHarness(Leadership.ACTIVE)
+    harness.failures = [ValueError("broken")]
     with pytest.raises(ValueError, match="broken"):
-        await house.activity.start()
-    await house.activity.stop()
-    assert not house.activity.is_on_duty
+        await harness.activity.start()
+    await harness.activity.stop()
+    assert not harness.activity.is_on_duty
 
 
 async def test_duties_follow_leadership() -> None:
-    house = House()
-    await house.activity.start()
-    assert not house.events
-    house.log.become(Leadership.ACTIVE)
-    await house.until("begin")
-    house.log.become(Leadership.STANDBY)
-    await house.until("begin", "end")
-    house.log.become(Leadership.ACTIVE)
-    await house.until("begin", "end", "begin")
-    house.log.become(Leadership.FAILED)
-    await house.until("begin", "end", "begin", "end")
-    await house.activity.stop()
-    house.log.become(Leadership.ACTIVE)
+    harness = DutiesHarness()
+    await harness.activity.start()
+    assert not harness.events
+    harness.log.become(Leadership.ACTIVE)
+    await harness.until("begin")
+    harness.log.become(Leadership.STANDBY)
+    await harness.until("begin", "end")
+    harness.log.become(Leadership.ACTIVE)
+    await harness.until("begin", "end", "begin")
+    harness.log.become(Leadership.FAILED)
+    await harness.until("begin", "end", "begin", "end")
+    await harness.activity.stop()
+    harness.log.become(Leadership.ACTIVE)
     await asyncio.sleep(0)
-    assert house.events[-1] == "end"
+    assert harness.events[-1] == "end"
 
 
 async def test_a_lost_leader_waits_for_what_the_log_says(monkeypatch) -> None:
     monkeypatch.setattr(module, "RETRY_SECONDS", 0.01)
-    house = House()
-    house.failures = [NotActive("lost")]
-    await house.activity.start()
-    house.log.become(Leadership.ACTIVE)
-    await house.until("begin", "end", "begin")  # still said to be active: tried again
-    assert house.activity.is_on_duty
-    await house.activity.stop()
+    harness = DutiesHarness()
+    harness.failures = [NotActive("lost")]
+    await harness.activity.start()
+    harness.log.become(Leadership.ACTIVE)
+    await harness.until("begin", "end", "begin")  # still said to be active: tried again
+    assert harness.activity.is_on_duty
+    await harness.activity.stop()
 
 
 async def test_a_node_that_is_being_sealed_logs_no_error(monkeypatch) -> None:
     """As after a restored snapshot with other keys: nobody has to do anything about it."""
     monkeypatch.setattr(module, "RETRY_SECONDS", 0.01)
-    house = House()
-    house.failures = [BarrierSealed("the barrier is sealed")]
+    harness = DutiesHarness()
+    harness.failures = [BarrierSealed("the barrier is sealed")]
     with capture_logs() as logs:
-        await house.activity.start()
-        house.log.become(Leadership.ACTIVE)
-        await house.until("begin", "end", "begin")
-        await house.activity.stop()
+        await harness.activity.start()
+        harness.log.become(Leadership.ACTIVE)
+        await harness.until("begin", "end", "begin")
+        await harness.activity.stop()
     assert "error" not in {each["log_level"] for each in logs}
 
 
 async def test_stopping_in_the_middle_ends_what_was_begun() -> None:
-    house = House()
-    house.gate.clear()
-    await house.activity.start()
-    house.log.become(Leadership.ACTIVE)
-    await house.until("begin")
-    await house.activity.stop()
-    assert house.events == ["begin", "end"]
+    harness = DutiesHarness()
+    harness.gate.clear()
+    await harness.activity.start()
+    harness.log.become(Leadership.ACTIVE)
+    await harness.until("begin")
+    await harness.activity.stop()
+    assert harness.events == ["begin", "end"]
 
 
 async def test_it_can_be_started_again() -> None:
-    house = House(Leadership.ACTIVE)
+    harness = DutiesHarness(Leadership.ACTIVE)
     for _ in range(3):
-        await house.activity.start()
-        await house.activity.stop()
-    assert house.events == ["begin", "end"] * 3
+        await harness.activity.start()
+        await harness.activity.stop()
+    assert harness.events == ["begin", "end"] * 3
 
 
 @pytest.mark.parametrize("turns", range(6))
 async def test_it_ends_even_if_something_changes_at_that_very_moment(turns: int) -> None:
-    house = House()
-    await house.activity.start()
-    house.failures = [NotActive("not any more")]
-    house.log.become(Leadership.ACTIVE)
-    await house.until("begin", "end")
-    house.activity._changed.set()
+    harness = DutiesHarness()
+    await harness.activity.start()
+    harness.failures = [NotActive("not any more")]
+    harness.log.become(Leadership.ACTIVE)
+    await harness.until("begin", "end")
+    harness.activity._changed.set()
     for _ in range(turns):
         await asyncio.sleep(0)
     async with asyncio.timeout(60):
-        await house.activity.stop()
+        await harness.activity.stop()

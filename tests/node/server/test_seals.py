@@ -1,7 +1,7 @@
 """The seals of a configuration: which one is used, which one is left."""
 
 import pytest
-from support.house import House
+from support.ceremonies import CeremonyHarness
 
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.server.seals import SealReloader, make_seals
@@ -38,7 +38,7 @@ def test_a_disabled_one_must_be_right_too():
 
 
 async def test_a_reload_stages_only_a_valid_seal_that_differs():
-    keeper = House(seal=make_seals((STATIC,), Metrics())[0]).keeper
+    keeper = CeremonyHarness(seal=make_seals((STATIC,), Metrics())[0]).keeper
     reloader = SealReloader((STATIC,), keeper, Metrics())
     new = SealConfig("static", settings={"current_key_id": "new", "current_key": "33" * 32})
     assert reloader.reload((STATIC, OLD))

@@ -1,7 +1,7 @@
 """Who may call `sys/seal-change`, and what a request can decide."""
 
 import pytest
-from support.house import STATIC
+from support.ceremonies import STATIC
 from support.node import running_node
 
 from strongroom_node.sdk.errors import PermissionDenied

@@ -87,25 +87,25 @@ def test_one_that_could_not_be_sent_is_not_made():
         batch.seal(KEY, replace(ENTRY, meta={"x": "y" * 10_000}))
 
 
-async def test_the_store_makes_and_reads_them_without_writing(house):
-    token, entry = await house.token(type="batch", ttl=60, renewable=False)
+async def test_the_store_makes_and_reads_them_without_writing(harness):
+    token, entry = await harness.token(type="batch", ttl=60, renewable=False)
     assert token.startswith("hvb.")
-    assert house.records() == []
-    house.attach()
-    assert house.tokens.lookup(token) == entry
-    house.clock.pass_(60)
-    assert house.tokens.lookup(token) is None
+    assert harness.records() == []
+    harness.attach()
+    assert harness.tokens.lookup(token) == entry
+    harness.clock.pass_(60)
+    assert harness.tokens.lookup(token) is None
 
 
-async def test_a_batch_token_dies_with_its_parent(house):
-    _, parent = await house.token(ttl=100)
-    token, _ = await house.token(parent, type="batch", ttl=1000)
-    orphan, _ = await house.token(type="batch", ttl=1000)
-    assert house.tokens.lookup(token) is not None
-    house.clock.pass_(100)
-    assert house.tokens.lookup(token) is None
-    assert house.tokens.lookup(orphan) is not None
-    _, parent = await house.token()
-    token, _ = await house.token(parent, type="batch")
-    await house.tokens.revoke(parent.key)
-    assert house.tokens.lookup(token) is None
+async def test_a_batch_token_dies_with_its_parent(harness):
+    _, parent = await harness.token(ttl=100)
+    token, _ = await harness.token(parent, type="batch", ttl=1000)
+    orphan, _ = await harness.token(type="batch", ttl=1000)
+    assert harness.tokens.lookup(token) is not None
+    harness.clock.pass_(100)
+    assert harness.tokens.lookup(token) is None
+    assert harness.tokens.lookup(orphan) is not None
+    _, parent = await harness.token()
+    token, _ = await harness.token(parent, type="batch")
+    await harness.tokens.revoke(parent.key)
+    assert harness.tokens.lookup(token) is None

@@ -10,11 +10,11 @@ from strongroom_node.tokens.ttl import Limits
 LIMITS = Limits(100.0, 1000.0)
 
 
-async def log_in(house, login, *identity_policies, kind="default-service"):
+async def log_in(harness, login, *identity_policies, kind="default-service"):
     """The answer's `auth` and its warnings."""
     place = Place("auth/userpass/login/ann", kind, LIMITS)
-    decided = draft(login, "e1", identity_policies, place, house.clock())
-    token, entry = await house.tokens.create(decided.entry)
+    decided = draft(login, "e1", identity_policies, place, harness.clock())
+    token, entry = await harness.tokens.create(decided.entry)
     return responses.auth(entry, token, identity_policies), decided.warnings
 
 
@@ -37,7 +37,7 @@ def test_types(wished, of_mount, kind):
     assert kind_of_token(wished, of_mount) == kind
 
 
-async def test_the_answer_describes_the_token(house):
+async def test_the_answer_describes_the_token(harness):
     login = Login(
         records=(),
         metadata={"username": "ann"},
@@ -45,51 +45,51 @@ async def test_the_answer_describes_the_token(house):
         internal={"x": 1},
         token=TokenParams(policies=("a", "Dev"), ttl=60, num_uses=5, bound_cidrs=("10.0.0.0/8",)),
     )
-    auth, warnings = await log_in(house, login, "group")
+    auth, warnings = await log_in(harness, login, "group")
     assert warnings == []
-    entry = house.tokens.lookup(auth.client_token)
+    entry = harness.tokens.lookup(auth.client_token)
     assert auth.token_policies == ["a", "default", "dev"]
     assert auth.policies == ["a", "default", "dev", "group"]
     assert entry.policies == ("a", "default", "dev")
     assert (auth.lease_duration, auth.renewable, auth.token_type, auth.orphan) == (60, True, "service", True)
     assert (entry.entity_id, entry.is_orphan, entry.path) == ("e1", True, "auth/userpass/login/ann")
     assert (entry.num_uses, entry.bound_cidrs, entry.internal) == (5, ("10.0.0.0/8",), {"x": 1})
-    assert house.leases.get(entry.lease_id) is not None
+    assert harness.leases.get(entry.lease_id) is not None
     assert entry.lease_id == f"auth/userpass/login/ann/{entry.key}"
 
 
-async def test_lengths_are_cut(house):
-    auth, warnings = await log_in(house, Login(records=(), token=TokenParams(ttl=5000)))
+async def test_lengths_are_cut(harness):
+    auth, warnings = await log_in(harness, Login(records=(), token=TokenParams(ttl=5000)))
     assert auth.lease_duration == 1000
     assert len(warnings) == 1
 
 
 @pytest.mark.parametrize("policies", [("root",), ("x", "ROOT")])
-async def test_no_login_makes_root(house, policies):
+async def test_no_login_makes_root(harness, policies):
     with pytest.raises(BadRequest, match="auth methods cannot create root tokens"):
-        await log_in(house, Login(records=(), token=TokenParams(policies=policies)))
+        await log_in(harness, Login(records=(), token=TokenParams(policies=policies)))
     with pytest.raises(BadRequest, match="auth methods cannot create root tokens"):
-        await log_in(house, Login(records=(), token=TokenParams(policies=("x",))), *policies)
+        await log_in(harness, Login(records=(), token=TokenParams(policies=("x",))), *policies)
     with pytest.raises(BadRequest, match="cannot assign policy"):
-        await log_in(house, Login(records=(), token=TokenParams(policies=("response-wrapping",))))
-    assert house.records() == []
+        await log_in(harness, Login(records=(), token=TokenParams(policies=("response-wrapping",))))
+    assert harness.records() == []
 
 
-async def test_a_number_of_uses_goes_before_the_default_of_the_mount(house):
+async def test_a_number_of_uses_goes_before_the_default_of_the_mount(harness):
     """Nobody counts the uses of a batch token."""
     once = Login(records=(), token=TokenParams(num_uses=1))
-    auth, warnings = await log_in(house, once, kind="default-batch")
+    auth, warnings = await log_in(harness, once, kind="default-batch")
     assert (auth.token_type, auth.num_uses, warnings) == ("service", 1, [])
-    auth, warnings = await log_in(house, once, kind="batch")
+    auth, warnings = await log_in(harness, once, kind="batch")
     assert auth.token_type == "batch"
     assert "token_num_uses has no effect" in warnings[0]
 
 
-async def test_a_batch_login_stores_nothing(house):
+async def test_a_batch_login_stores_nothing(harness):
     params = TokenParams(policies=("x",), num_uses=5, period=30, explicit_max_ttl=60, no_default_policy=True)
-    auth, _ = await log_in(house, Login(records=(), internal={"password": "p"}, token=params), kind="batch")
+    auth, _ = await log_in(harness, Login(records=(), internal={"password": "p"}, token=params), kind="batch")
     assert auth.client_token.startswith("hvb.")
     assert (auth.accessor, auth.renewable, auth.num_uses, auth.lease_duration) == ("", False, 0, 30)
-    assert house.records() == []
-    entry = house.tokens.lookup(auth.client_token)
+    assert harness.records() == []
+    entry = harness.tokens.lookup(auth.client_token)
     assert (entry.policies, entry.no_default_policy, entry.internal) == (("x",), True, {})

@@ -3,39 +3,39 @@
 import base64
 
 import pytest
-from support.house import STATIC, House
+from support.ceremonies import STATIC, CeremonyHarness
 
 
 @pytest.fixture
-async def house():
-    made = House()
+async def harness():
+    made = CeremonyHarness()
     await made.store.start()
     yield made
     await made.store.close()
 
 
 @pytest.fixture
-async def static_house():
-    made = House("static", STATIC)
+async def static_harness():
+    made = CeremonyHarness("static", STATIC)
     await made.store.start()
     yield made
     await made.store.close()
 
 
 @pytest.fixture
-async def opened(house):
-    """An unsealed house of five shares and threshold three; its shares are `house.keys`."""
-    house.keys = (await house.init())["keys"]
-    assert (await house.unseal(*house.keys[:3]))["sealed"] is False
-    return house
+async def opened(harness):
+    """An unsealed harness of five shares and threshold three; its shares are `harness.keys`."""
+    harness.keys = (await harness.init())["keys"]
+    assert (await harness.unseal(*harness.keys[:3]))["sealed"] is False
+    return harness
 
 
 @pytest.fixture
-async def opened_static(static_house):
-    """An unsealed house with a static seal and recovery shares 3/2 in `static_house.keys`."""
-    made = await static_house.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
-    static_house.keys = made["recovery_keys"]
-    return static_house
+async def opened_static(static_harness):
+    """An unsealed harness with a static seal and recovery shares 3/2 in `static_harness.keys`."""
+    made = await static_harness.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+    static_harness.keys = made["recovery_keys"]
+    return static_harness
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 from structlog.testing import capture_logs
+from support.ceremonies import STATIC, CeremonyHarness
 from support.fake_kms import FakeKMS
-from support.house import STATIC, House
 
 from strongroom_node.core.ceremonies import auto_unseal
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
@@ -15,10 +15,10 @@ AWAY = SealUnavailable("connection refused")
 
 
 class Waits:
-    """A pause that a test holds and lets go, and that moves the house's clock."""
+    """A pause that a test holds and lets go, and that moves the harness's clock."""
 
-    def __init__(self, house):
-        self.house = house
+    def __init__(self, harness):
+        self.harness = harness
         self.seconds = []
         self._begun = asyncio.Semaphore(0)
         self._let_go = asyncio.Semaphore(0)
@@ -27,7 +27,7 @@ class Waits:
         self.seconds.append(seconds)
         self._begun.release()
         await self._let_go.acquire()
-        self.house.time += seconds
+        self.harness.time += seconds
 
     async def begun(self, count=1):
         for _ in range(count):
@@ -50,16 +50,16 @@ def service():
 @pytest.fixture
 async def sealed(service):
     """A store under the service's key, closed; `sealed.keys` are recovery shares."""
-    first = House(seal=service.seal())
+    first = CeremonyHarness(seal=service.seal())
     await first.store.start()
     made = await first.ask("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
     await first.write(b"kept")
     await first.keeper.stop()
-    house = House(seal=service.seal(), store=first.store)
-    house.keys = made["recovery_keys"]
-    yield house
-    await house.keeper.stop()
-    await house.store.close()
+    harness = CeremonyHarness(seal=service.seal(), store=first.store)
+    harness.keys = made["recovery_keys"]
+    yield harness
+    await harness.keeper.stop()
+    await harness.store.close()
 
 
 async def until(is_so):
@@ -172,18 +172,18 @@ async def test_an_opening_under_way_is_over_when_the_end_begins(sealed, monkeypa
 
 
 async def test_what_can_never_work_ends_the_start(sealed, opened):
-    stranger = House(seal=FakeKMS("stranger").seal(), store=sealed.store)
+    stranger = CeremonyHarness(seal=FakeKMS("stranger").seal(), store=sealed.store)
     with pytest.raises(UnwrapFailed, match='seal "fakekms" does not open this store: '):
         await stranger.keeper.start()
     await stranger.keeper.stop()
-    other_kind = House("static", STATIC, sealed.store)
+    other_kind = CeremonyHarness("static", STATIC, sealed.store)
     with pytest.raises(SealConfigInvalid, match='sealed with "fakekms"'):
         await other_kind.keeper.start()
     await other_kind.keeper.stop()
 
 
 async def test_a_root_key_of_another_keyring_ends_the_start(sealed, service):
-    foreign = House(seal=service.seal())
+    foreign = CeremonyHarness(seal=service.seal())
     await foreign.store.start()
     await foreign.ask("PUT", "init", {})
     blob = foreign.store.barrier.get_plain(ROOT_KEY_PATH)
@@ -271,7 +271,7 @@ async def test_a_core_that_does_not_get_ready_is_tried_again(sealed, service):
 
 async def test_a_store_that_is_initialized_later_can_be_opened_then(service, sealed):
     """As on a node that joins a cluster."""
-    empty = House(seal=service.seal())
+    empty = CeremonyHarness(seal=service.seal())
     await empty.store.start()
     await empty.keeper.start()
     assert empty.keeper.is_sealed
@@ -289,9 +289,9 @@ async def test_a_store_that_is_initialized_later_can_be_opened_then(service, sea
 
 async def test_seals_work_runs_as_long_as_the_node(sealed, service):
     old = FakeKMS("old")
-    house = House(seal=service.seal(), store=sealed.store, old=old.seal("other"))
-    await house.keeper.start()
+    harness = CeremonyHarness(seal=service.seal(), store=sealed.store, old=old.seal("other"))
+    await harness.keeper.start()
     await until(lambda: (service.runs, old.runs) == (1, 1))
-    await house.keeper.seal()
-    await house.keeper.stop()
+    await harness.keeper.seal()
+    await harness.keeper.stop()
     assert not [task for task in asyncio.all_tasks() if task.get_name() in ("seal", "seal watch", "opening")]

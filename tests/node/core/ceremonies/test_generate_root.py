@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from support.house import TOKEN, forged_beside
+from support.ceremonies import TOKEN, forged_beside
 
 from strongroom_node.sdk.errors import BadRequest
 
@@ -21,10 +21,10 @@ IDLE = {
 }
 
 
-async def give(house, nonce, *keys):
+async def give(harness, nonce, *keys):
     answer = {}
     for key in keys:
-        answer = await house.ask("PUT", "generate-root/update", {"key": key, "nonce": nonce})
+        answer = await harness.ask("PUT", "generate-root/update", {"key": key, "nonce": nonce})
     return answer
 
 
@@ -122,7 +122,7 @@ async def test_a_token_that_cannot_be_handed_over_is_taken_back(opened):
     assert opened.discarded == ["hvs.short"]
 
 
-async def test_recovery_keys_make_root_tokens_and_none_make_none(opened_static, house):
+async def test_recovery_keys_make_root_tokens_and_none_make_none(opened_static, harness):
     started = await opened_static.ask("PUT", "generate-root/attempt", {})
     assert started["required"] == 2
     forged = forged_beside(opened_static.keys[0])
@@ -132,10 +132,10 @@ async def test_recovery_keys_make_root_tokens_and_none_make_none(opened_static, 
     assert unmask(done["encoded_token"], started["otp"]) == TOKEN
 
 
-async def test_where_nobody_has_recovery_keys_nobody_gets_a_token(static_house):
-    await static_house.ask("PUT", "init", {})
-    static_house.events.clear()
-    nonce = (await static_house.ask("PUT", "generate-root/attempt", {}))["nonce"]
+async def test_where_nobody_has_recovery_keys_nobody_gets_a_token(static_harness):
+    await static_harness.ask("PUT", "init", {})
+    static_harness.events.clear()
+    nonce = (await static_harness.ask("PUT", "generate-root/attempt", {}))["nonce"]
     with pytest.raises(BadRequest, match="no recovery key found"):
-        await give(static_house, nonce, "11" * 32)
-    assert static_house.events == []
+        await give(static_harness, nonce, "11" * 32)
+    assert static_harness.events == []

@@ -13,30 +13,30 @@ SIGNING_ONLY = (
 )
 
 
-async def test_keys_come_in_both_spellings_and_the_node_stays_sealed(house):
-    made = await house.init(5, 3)
+async def test_keys_come_in_both_spellings_and_the_node_stays_sealed(harness):
+    made = await harness.init(5, 3)
     assert set(made) == {"keys", "keys_base64", "root_token"}
     assert len(made["keys"]) == 5
     assert all(len(bytes.fromhex(key)) == 33 for key in made["keys"])
     assert [base64.b64decode(key).hex() for key in made["keys_base64"]] == made["keys"]
     assert made["root_token"].startswith("hvs.")
-    assert house.events == ["unsealed", "token", "sealing"]
-    assert await house.ask("GET", "init") == {"initialized": True}
-    status = await house.ask("GET", "seal-status")
+    assert harness.events == ["unsealed", "token", "sealing"]
+    assert await harness.ask("GET", "init") == {"initialized": True}
+    status = await harness.ask("GET", "seal-status")
     assert (status["sealed"], status["t"], status["n"], status["initialized"]) == (True, 3, 5, True)
 
 
-async def test_one_share_is_the_key_of_32_bytes(house):
-    made = await house.init(1, 1)
+async def test_one_share_is_the_key_of_32_bytes(harness):
+    made = await harness.init(1, 1)
     assert len(bytes.fromhex(made["keys"][0])) == 32
-    assert (await house.unseal(made["keys_base64"][0]))["sealed"] is False
+    assert (await harness.unseal(made["keys_base64"][0]))["sealed"] is False
 
 
-async def test_a_second_init_is_refused(house):
-    await house.init()
+async def test_a_second_init_is_refused(harness):
+    await harness.init()
     for body in ({"secret_shares": 1, "secret_threshold": 1}, {}, None, {"secret_shares": 900}):
         with pytest.raises(BadRequest, match=r"^Vault is already initialized$"):
-            await house.ask("POST", "init", body)
+            await harness.ask("POST", "init", body)
 
 
 @pytest.mark.parametrize(
@@ -84,26 +84,26 @@ async def test_a_second_init_is_refused(house):
         ([], "failed to decode JSON input: "),
     ],
 )
-async def test_bad_orders_are_refused_and_leave_nothing(house, body, message):
+async def test_bad_orders_are_refused_and_leave_nothing(harness, body, message):
     with pytest.raises(BadRequest) as refused:
-        await house.ask("POST", "init", body)
+        await harness.ask("POST", "init", body)
     assert refused.value.messages[0].startswith(message)
     assert "Stack" not in refused.value.messages[0]
-    assert house.events == []
-    assert await house.ask("GET", "init") == {"initialized": False}
+    assert harness.events == []
+    assert await harness.ask("GET", "init") == {"initialized": False}
 
 
-async def test_shares_and_token_can_be_encrypted_to_people(house, person):
-    made = await house.init(2, 2, pgp_keys=[person.key, person.key], root_token_pgp_key=person.key)
-    assert person.read(base64.b64decode(made["root_token"])).decode() == house.tokens[0]
+async def test_shares_and_token_can_be_encrypted_to_people(harness, person):
+    made = await harness.init(2, 2, pgp_keys=[person.key, person.key], root_token_pgp_key=person.key)
+    assert person.read(base64.b64decode(made["root_token"])).decode() == harness.tokens[0]
     shares = [person.read(base64.b64decode(key)).decode() for key in made["keys_base64"]]
     assert [base64.b64decode(key).hex() for key in made["keys_base64"]] == made["keys"]
-    assert (await house.unseal(*shares))["sealed"] is False
+    assert (await harness.unseal(*shares))["sealed"] is False
 
 
-async def test_keys_are_handed_out_even_if_no_root_token_could_be_made(house, capsys):
-    house.fail_next = RuntimeError("disk full")
-    made = await house.init(1, 1)
+async def test_keys_are_handed_out_even_if_no_root_token_could_be_made(harness, capsys):
+    harness.fail_next = RuntimeError("disk full")
+    made = await harness.init(1, 1)
     assert made["root_token"] == ""
     (warning,) = made["warnings"]
     assert "no root token could be created: disk full" in warning
@@ -111,13 +111,13 @@ async def test_keys_are_handed_out_even_if_no_root_token_could_be_made(house, ca
     logged = "".join(capsys.readouterr())
     assert "disk full" in logged
     assert "Traceback" not in logged, "a traceback may be rendered with local variables, and one of them is a key"
-    assert house.keeper.is_sealed
-    assert (await house.unseal(made["keys"][0]))["sealed"] is False
+    assert harness.keeper.is_sealed
+    assert (await harness.unseal(made["keys"][0]))["sealed"] is False
 
 
-async def test_nothing_secret_is_stored_in_the_open(house):
-    made = await house.init(3, 2)
-    stored = b"".join(house.store.barrier.get_plain(path) or b"" for path in PLAIN_PATHS)
+async def test_nothing_secret_is_stored_in_the_open(harness):
+    made = await harness.init(3, 2)
+    stored = b"".join(harness.store.barrier.get_plain(path) or b"" for path in PLAIN_PATHS)
     for key in made["keys"]:
         assert bytes.fromhex(key)[:-1] not in stored
 
@@ -125,17 +125,17 @@ async def test_nothing_secret_is_stored_in_the_open(house):
 PLAIN_PATHS = ("core/seal-config", "core/hsm/barrier-unseal-keys", "core/recovery-config", "core/recovery-key")
 
 
-async def test_a_seal_that_opens_by_itself_gives_recovery_keys_and_stays_open(static_house):
-    made = await static_house.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+async def test_a_seal_that_opens_by_itself_gives_recovery_keys_and_stays_open(static_harness):
+    made = await static_harness.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
     assert made["keys"] == made["keys_base64"] == []
     assert len(made["recovery_keys"]) == len(made["recovery_keys_base64"]) == 3
-    status = await static_house.ask("GET", "seal-status")
+    status = await static_harness.ask("GET", "seal-status")
     assert (status["sealed"], status["type"], status["t"], status["n"]) == (False, "static", 2, 3)
     assert (status["recovery_seal"], status["recovery_seal_type"]) == (True, "shamir")
 
 
-async def test_recovery_keys_may_be_left_out(static_house):
-    made = await static_house.ask("PUT", "init", {})
+async def test_recovery_keys_may_be_left_out(static_harness):
+    made = await static_harness.ask("PUT", "init", {})
     assert set(made) == {"keys", "keys_base64", "root_token"}
 
 
@@ -153,29 +153,29 @@ async def test_recovery_keys_may_be_left_out(static_house):
         ({"recovery_pgp_keys": ["x"]}, "invalid recovery configuration: "),
     ],
 )
-async def test_bad_recovery_orders_are_refused(static_house, body, message):
+async def test_bad_recovery_orders_are_refused(static_harness, body, message):
     with pytest.raises(BadRequest) as refused:
-        await static_house.ask("PUT", "init", body)
+        await static_harness.ask("PUT", "init", body)
     assert refused.value.messages[0].startswith(message)
 
 
 @pytest.mark.parametrize("defaults", [{}, {"recovery_shares": 5, "recovery_threshold": 3}], ids=["api", "vault-cli"])
-async def test_key_shares_become_recovery_shares_with_auto_unseal(static_house, defaults):
-    response = await static_house.init(5, 3, **defaults)
+async def test_key_shares_become_recovery_shares_with_auto_unseal(static_harness, defaults):
+    response = await static_harness.init(5, 3, **defaults)
     assert (len(response["recovery_keys"]), response["keys"]) == (5, [])
-    assert response["root_token"] == static_house.tokens[0]
+    assert response["root_token"] == static_harness.tokens[0]
     assert "These are recovery keys" in response["warnings"][0]
-    status = await static_house.unseal(*response["recovery_keys"][:3])
+    status = await static_harness.unseal(*response["recovery_keys"][:3])
     assert (status["sealed"], status["n"], status["t"]) == (False, 5, 3)
 
 
-async def test_pgp_keys_encrypt_the_recovery_shares_with_auto_unseal(static_house, person):
-    response = await static_house.init(1, 1, pgp_keys=[person.key])
+async def test_pgp_keys_encrypt_the_recovery_shares_with_auto_unseal(static_harness, person):
+    response = await static_harness.init(1, 1, pgp_keys=[person.key])
     share = person.read(base64.b64decode(response["recovery_keys_base64"][0])).decode()
-    await static_house.keeper.custody.check_recovery_key(bytes.fromhex(share))
+    await static_harness.keeper.custody.check_recovery_key(bytes.fromhex(share))
 
 
-async def test_a_failed_init_without_recovery_keys_says_to_start_over(static_house):
-    static_house.fail_next = RuntimeError("disk full")
-    response = await static_house.ask("PUT", "init", {})
+async def test_a_failed_init_without_recovery_keys_says_to_start_over(static_harness):
+    static_harness.fail_next = RuntimeError("disk full")
+    response = await static_harness.ask("PUT", "init", {})
     assert "empty the storage, and initialize again" in response["warnings"][0]

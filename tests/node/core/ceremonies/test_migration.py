@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
+from support.ceremonies import CeremonyHarness, forged_beside
 from support.fake_kms import FakeKMS
-from support.house import House, forged_beside
 
 from strongroom_cluster.store import open_store
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_CONFIG_PATH, RECOVERY_KEY_PATH
@@ -34,38 +34,40 @@ class Place:
         kind = "fakekms" if name in ("kms", "second") else name
         return make_seal() if name == "shamir" else self.services[name].seal(kind)
 
-    def house(self, name, old=""):
+    def harness(self, name, old=""):
         """A node configured with a seal, and perhaps with a disabled one."""
-        return House(seal=self.seal(name), old=self.seal(old) if old and old != "shamir" else None, store=self.store)
+        return CeremonyHarness(
+            seal=self.seal(name), old=self.seal(old) if old and old != "shamir" else None, store=self.store
+        )
 
     def migrating(self):
-        return self.house(self.target, self.source)
+        return self.harness(self.target, self.source)
 
     async def found(self):
         await self.store.start()
-        house = self.house(self.source)
+        harness = self.harness(self.source)
         if self.source == "shamir":
-            self.keys = (await house.init(3, 2))["keys"]
-            await house.unseal(*self.keys[:2])
+            self.keys = (await harness.init(3, 2))["keys"]
+            await harness.unseal(*self.keys[:2])
         else:
-            made = await house.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+            made = await harness.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
             self.keys = made["recovery_keys"]
-        await house.write(b"kept")
-        await house.keeper.stop()
+        await harness.write(b"kept")
+        await harness.keeper.stop()
         return self
 
     async def opens(self, name, old="", *, migrate=False):
         """Whether a node with this configuration opens: by itself, or with the people's shares."""
-        house = self.house(name, old)
+        harness = self.harness(name, old)
         try:
-            await house.keeper.start()
-            if house.keeper.is_sealed:
-                if (await house.status())["migration"] and not migrate:
+            await harness.keeper.start()
+            if harness.keeper.is_sealed:
+                if (await harness.status())["migration"] and not migrate:
                     return False
-                await house.unseal(*self.keys[1:], migrate=migrate)
-            return house.read() == b"kept"
+                await harness.unseal(*self.keys[1:], migrate=migrate)
+            return harness.read() == b"kept"
         finally:
-            await house.keeper.stop()
+            await harness.keeper.stop()
 
     async def close(self):
         await self.store.close()
@@ -82,32 +84,32 @@ async def place(request):
 
 
 @pytest.fixture
-async def house(place):
+async def harness(place):
     made = place.migrating()
     await made.keeper.start()
     yield made
     await made.keeper.stop()
 
 
-async def test_the_old_shares_move_the_store(place, house):
-    before = await house.status()
+async def test_the_old_shares_move_the_store(place, harness):
+    before = await harness.status()
     assert (before["migration"], before["sealed"], before["t"], before["n"]) == (True, True, 2, 3)
     assert before["recovery_seal"] is (place.target != "shamir")
     index = place.store.applied_index
-    first = await house.unseal(place.keys[0], migrate=True)
+    first = await harness.unseal(place.keys[0], migrate=True)
     assert (first["progress"], first["migration"], first["sealed"]) == (1, True, True)
     with capture_logs() as logs:
-        after = await house.unseal(place.keys[2], migrate=True)
+        after = await harness.unseal(place.keys[2], migrate=True)
     assert (after["migration"], after["sealed"], after["t"], after["n"]) == (False, False, 2, 3)
     assert "seal migrated" in [entry["event"] for entry in logs]
-    assert house.read() == b"kept"
+    assert harness.read() == b"kept"
     assert place.store.applied_index == index + 1  # one commit
-    assert house.events == ["unsealed"]
+    assert harness.events == ["unsealed"]
 
 
-async def test_afterwards_only_the_new_seal_counts(place, house):
-    await house.unseal(*place.keys[:2], migrate=True)
-    await house.keeper.stop()
+async def test_afterwards_only_the_new_seal_counts(place, harness):
+    await harness.unseal(*place.keys[:2], migrate=True)
+    await harness.keeper.stop()
     assert await place.opens(place.target)
     assert await place.opens(place.target, place.source)  # the disabled stanza may stay for a while
     if place.target == "shamir":
@@ -120,68 +122,68 @@ async def test_afterwards_only_the_new_seal_counts(place, house):
         assert (barrier.get_plain(path) is None) is (place.target == "shamir")
 
 
-async def test_afterwards_the_ceremonies_work(place, house):
-    await house.unseal(*place.keys[:2], migrate=True)
-    attempt = await house.ask("PUT", "generate-root/attempt", {})
+async def test_afterwards_the_ceremonies_work(place, harness):
+    await harness.unseal(*place.keys[:2], migrate=True)
+    attempt = await harness.ask("PUT", "generate-root/attempt", {})
     for key in place.keys[1:]:
-        made = await house.ask("PUT", "generate-root/update", {"key": key, "nonce": attempt["nonce"]})
+        made = await harness.ask("PUT", "generate-root/update", {"key": key, "nonce": attempt["nonce"]})
     assert made["encoded_token"]
     path = "rekey" if place.target == "shamir" else "rekey-recovery-key"
-    rekey = await house.ask("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1})
+    rekey = await harness.ask("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1})
     for key in place.keys[:2]:
-        made = await house.ask("PUT", f"{path}/update", {"key": key, "nonce": rekey["nonce"]})
+        made = await harness.ask("PUT", f"{path}/update", {"key": key, "nonce": rekey["nonce"]})
     place.keys = [None, *made["keys"]]
     if place.target != "shamir":
-        rekey = await house.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
-        assert (await house.ask("PUT", "rekey/update", {"key": made["keys"][0], "nonce": rekey["nonce"]}))["complete"]
+        rekey = await harness.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
+        assert (await harness.ask("PUT", "rekey/update", {"key": made["keys"][0], "nonce": rekey["nonce"]}))["complete"]
         place.services[place.target].rotate()
-        await house.keeper.watch.look()
+        await harness.keeper.watch.look()
         place.services[place.target].versions[0] = None  # all is under the new version
-    await house.keeper.seal()
-    assert (await house.unseal(*place.keys[1:]))["sealed"] is False
-    await house.keeper.stop()
+    await harness.keeper.seal()
+    assert (await harness.unseal(*place.keys[1:]))["sealed"] is False
+    await harness.keeper.stop()
     assert await place.opens(place.target)
 
 
-async def test_without_the_word_nothing_is_taken(place, house):
+async def test_without_the_word_nothing_is_taken(place, harness):
     with pytest.raises(BadRequest, match=PENDING):
-        await house.unseal(place.keys[0])
-    assert (await house.status())["progress"] == 0
-    await house.unseal(place.keys[0], migrate=True)
+        await harness.unseal(place.keys[0])
+    assert (await harness.status())["progress"] == 0
+    await harness.unseal(place.keys[0], migrate=True)
     with pytest.raises(BadRequest, match=PENDING):
-        await house.unseal(place.keys[1])
-    assert (await house.status())["progress"] == 1
-    await house.keeper.stop()
+        await harness.unseal(place.keys[1])
+    assert (await harness.status())["progress"] == 1
+    await harness.keeper.stop()
     assert await place.opens(place.source)
 
 
-async def test_wrong_shares_move_nothing(place, house):
+async def test_wrong_shares_move_nothing(place, harness):
     with pytest.raises(BadRequest, match="unable to retrieve stored keys"):
-        await house.unseal(place.keys[0], forged_beside(place.keys[0]), migrate=True)
-    status = await house.status()
+        await harness.unseal(place.keys[0], forged_beside(place.keys[0]), migrate=True)
+    status = await harness.status()
     assert (status["migration"], status["sealed"], status["progress"]) == (True, True, 0)
-    await house.keeper.stop()
+    await harness.keeper.stop()
     assert await place.opens(place.source)
 
 
 async def test_where_nothing_is_to_be_moved_the_word_is_refused(place):
-    house = place.house(place.source)
+    harness = place.harness(place.source)
     with pytest.raises(BadRequest, match="can't perform a seal migration, no migration seal found"):
-        await house.unseal(place.keys[0], migrate=True)
-    await house.keeper.stop()
+        await harness.unseal(place.keys[0], migrate=True)
+    await harness.keeper.stop()
 
 
 @pytest.mark.parametrize("failure", [SealUnavailable("connection refused"), SealRefused("permission denied")])
-async def test_a_seal_that_fails_moves_nothing(place, house, failure):
+async def test_a_seal_that_fails_moves_nothing(place, harness, failure):
     """Whichever of the two it is, and the new one also if it only wraps."""
     involved = [name for name in (place.source, place.target) if name != "shamir"]
     for name in involved:
         service = place.services[name]
         service.failure = failure
         with pytest.raises(Unavailable, match=str(failure)):
-            await house.unseal(*place.keys[:2], migrate=True)
+            await harness.unseal(*place.keys[:2], migrate=True)
         service.failure = None
-        assert (await house.status())["migration"] is True
+        assert (await harness.status())["migration"] is True
     if place.target != "shamir":
         target = place.services[place.target]
 
@@ -190,30 +192,30 @@ async def test_a_seal_that_fails_moves_nothing(place, house, failure):
 
         target.decrypt, decrypt = refuse, target.decrypt
         with pytest.raises(Unavailable, match=str(failure)):
-            await house.unseal(*place.keys[:2], migrate=True)
+            await harness.unseal(*place.keys[:2], migrate=True)
         target.decrypt = decrypt
-    await house.keeper.stop()
+    await harness.keeper.stop()
     assert await place.opens(place.source)
 
 
-async def test_a_log_that_fails_moves_nothing(place, house, monkeypatch):
+async def test_a_log_that_fails_moves_nothing(place, harness, monkeypatch):
     def refuse():
         raise LogFailed("disk full")
 
     monkeypatch.setattr(place.store.group, "admit", refuse)
     with pytest.raises(LogFailed):
-        await house.unseal(*place.keys[:2], migrate=True)
-    assert house.keeper.is_sealed
+        await harness.unseal(*place.keys[:2], migrate=True)
+    assert harness.keeper.is_sealed
     monkeypatch.undo()
-    await house.keeper.stop()
+    await harness.keeper.stop()
     assert await place.opens(place.source)
 
 
-async def test_a_core_that_cannot_start_finds_the_store_moved(place, house):
-    house.fail_next = RuntimeError("broken mount table")
+async def test_a_core_that_cannot_start_finds_the_store_moved(place, harness):
+    harness.fail_next = RuntimeError("broken mount table")
     with pytest.raises(RuntimeError):
-        await house.unseal(*place.keys[:2], migrate=True)
-    await house.keeper.stop()
+        await harness.unseal(*place.keys[:2], migrate=True)
+    await harness.keeper.stop()
     assert await place.opens(place.target)
 
 
@@ -235,11 +237,11 @@ async def test_a_crash_at_any_moment_leaves_a_store_that_opens(move, tmp_path):
         return ticket
 
     submit, place.store.group.submit = place.store.group.submit, submitted
-    house = place.migrating()
-    await house.keeper.start()
-    await house.unseal(*place.keys[:2], migrate=True)
+    harness = place.migrating()
+    await harness.keeper.start()
+    await harness.unseal(*place.keys[:2], migrate=True)
     del place.store.group.submit
-    await house.keeper.stop()
+    await harness.keeper.stop()
     await place.close()
     assert len(crashes) == 3
     found = []
@@ -262,11 +264,11 @@ async def test_any_chain_of_moves_keeps_shares_and_secrets(names):
         place.source, place.target = place.target, name
         if place.source == place.target:
             continue
-        house = place.migrating()
-        await house.keeper.start()
-        await house.unseal(*place.keys[1:], migrate=True)
-        assert house.read() == b"kept"
-        await house.keeper.stop()
+        harness = place.migrating()
+        await harness.keeper.start()
+        await harness.unseal(*place.keys[1:], migrate=True)
+        assert harness.read() == b"kept"
+        await harness.keeper.stop()
         assert await place.opens(name)
     await place.close()
 
@@ -277,56 +279,56 @@ async def test_any_chain_of_moves_keeps_shares_and_secrets(names):
 async def test_without_recovery_keys_nobody_can_authorize():
     place = Place("kms", "shamir")
     await place.store.start()
-    first = place.house("kms")
+    first = place.harness("kms")
     await first.ask("PUT", "init", {})
     await first.keeper.stop()
-    house = place.migrating()
-    await house.keeper.start()
+    harness = place.migrating()
+    await harness.keeper.start()
     with pytest.raises(BadRequest, match="no recovery key found"):
-        await house.unseal("11" * 32, migrate=True)
-    await house.keeper.stop()
+        await harness.unseal("11" * 32, migrate=True)
+    await harness.keeper.stop()
     await place.close()
 
 
-async def test_a_node_that_may_not_write_opens_and_moves_the_store_when_it_may(place, house, monkeypatch):
+async def test_a_node_that_may_not_write_opens_and_moves_the_store_when_it_may(place, harness, monkeypatch):
     def refuse():
         raise NotActive("standby")
 
     monkeypatch.setattr(place.store.group, "admit", refuse)
-    status = await house.unseal(*place.keys[:2], migrate=True)
+    status = await harness.unseal(*place.keys[:2], migrate=True)
     assert (status["sealed"], status["migration"]) == (False, True)
-    await house.keeper.tend()
-    assert (await house.status())["migration"] is True
+    await harness.keeper.tend()
+    assert (await harness.status())["migration"] is True
     monkeypatch.undo()
-    await house.keeper.tend()  # as when it becomes active
-    assert (await house.status())["migration"] is False
-    await house.keeper.stop()
+    await harness.keeper.tend()  # as when it becomes active
+    assert (await harness.status())["migration"] is False
+    await harness.keeper.stop()
     assert await place.opens(place.target)
 
 
-async def test_what_a_standby_prepared_is_dropped_if_another_node_was_faster(place, house, monkeypatch):
+async def test_what_a_standby_prepared_is_dropped_if_another_node_was_faster(place, harness, monkeypatch):
     def refuse():
         raise NotActive("standby")
 
     monkeypatch.setattr(place.store.group, "admit", refuse)
-    await house.unseal(*place.keys[:2], migrate=True)
+    await harness.unseal(*place.keys[:2], migrate=True)
     monkeypatch.undo()
     faster = place.migrating()
     await faster.keeper.start()
     place.store.barrier.seal()
     await faster.unseal(*place.keys[:2], migrate=True)
     index = place.store.applied_index
-    await house.keeper.tend()
+    await harness.keeper.tend()
     assert place.store.applied_index == index
     await faster.keeper.stop()
-    await house.keeper.stop()
+    await harness.keeper.stop()
     assert await place.opens(place.target)
 
 
-async def test_another_node_finds_the_store_moved(place, house):
+async def test_another_node_finds_the_store_moved(place, harness):
     """It has the new configuration and was sealed all the time."""
-    await house.unseal(*place.keys[:2], migrate=True)
-    await house.keeper.stop()
+    await harness.unseal(*place.keys[:2], migrate=True)
+    await harness.keeper.stop()
     other = place.migrating()
     await other.keeper.start()
     status = await other.status()
@@ -358,14 +360,14 @@ async def test_a_waiting_node_looks_whether_another_has_moved_the_store(place):
 async def test_a_new_store_is_made_under_the_seal_that_is_not_disabled():
     place = Place("kms", "second")
     await place.store.start()
-    house = place.migrating()
-    assert (await house.status())["migration"] is False
-    made = await house.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+    harness = place.migrating()
+    assert (await harness.status())["migration"] is False
+    made = await harness.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
     place.keys = made["recovery_keys"]
-    await house.write(b"kept")
-    await house.keeper.seal()
-    assert (await house.unseal(*place.keys[:2]))["sealed"] is False
-    await house.keeper.stop()
+    await harness.write(b"kept")
+    await harness.keeper.seal()
+    assert (await harness.unseal(*place.keys[:2]))["sealed"] is False
+    await harness.keeper.stop()
     assert await place.opens("second")
     await place.close()
 
@@ -373,9 +375,9 @@ async def test_a_new_store_is_made_under_the_seal_that_is_not_disabled():
 async def test_an_answer_about_a_key_that_was_replaced_meanwhile_counts_for_nothing():
     """Within one kind: the new seal does not open the old key, and says so when that is not the stored one any more."""
     place = await Place("kms", "second").found()
-    house = place.migrating()
-    await house.keeper.start(lambda _seconds: asyncio.Event().wait())
-    assert (await house.status())["migration"] is True
+    harness = place.migrating()
+    await harness.keeper.start(lambda _seconds: asyncio.Event().wait())
+    assert (await harness.status())["migration"] is True
     second = place.services["second"]
     decrypt, entered, answer = second.decrypt, asyncio.Event(), asyncio.Event()
 
@@ -386,18 +388,18 @@ async def test_an_answer_about_a_key_that_was_replaced_meanwhile_counts_for_noth
 
     second.decrypt = late
     async with asyncio.TaskGroup() as group:
-        asking = group.create_task(house.keeper.custody.find_guard())
+        asking = group.create_task(harness.keeper.custody.find_guard())
         await entered.wait()
         second.decrypt = decrypt
-        await house.unseal(*place.keys[:2], migrate=True)
+        await harness.unseal(*place.keys[:2], migrate=True)
         answer.set()
-    assert asking.result() is house.seal
-    assert (await house.status())["migration"] is False
-    await house.keeper.stop()
+    assert asking.result() is harness.seal
+    assert (await harness.status())["migration"] is False
+    await harness.keeper.stop()
     await place.close()
 
 
-async def test_nothing_secret_is_kept_or_printed(place, house):
-    await house.unseal(place.keys[0], migrate=True)
-    text = repr(vars(house.keeper)) + repr(vars(house.keeper._migration))
+async def test_nothing_secret_is_kept_or_printed(place, harness):
+    await harness.unseal(place.keys[0], migrate=True)
+    text = repr(vars(harness.keeper)) + repr(vars(harness.keeper._migration))
     assert not any(key[:16] in text for key in place.keys)

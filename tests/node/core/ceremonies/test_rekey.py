@@ -4,7 +4,7 @@ import asyncio
 import base64
 
 import pytest
-from support.house import forged_beside
+from support.ceremonies import forged_beside
 
 from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_storage.errors import LogBusy
@@ -23,14 +23,14 @@ IDLE = {
 }
 
 
-async def begin(house, shares=3, threshold=2, path="rekey", **more):
-    return await house.ask("PUT", f"{path}/init", {"secret_shares": shares, "secret_threshold": threshold, **more})
+async def begin(harness, shares=3, threshold=2, path="rekey", **more):
+    return await harness.ask("PUT", f"{path}/init", {"secret_shares": shares, "secret_threshold": threshold, **more})
 
 
-async def give(house, nonce, *keys, step="rekey/update"):
+async def give(harness, nonce, *keys, step="rekey/update"):
     answer = {}
     for key in keys:
-        answer = await house.ask("PUT", step, {"key": key, "nonce": nonce})
+        answer = await harness.ask("PUT", step, {"key": key, "nonce": nonce})
     return answer
 
 
@@ -222,11 +222,11 @@ async def test_shares_for_people_and_their_backup(opened, person):
         opened.keeper.rekey.backup()
 
 
-async def test_ceremonies_answer_only_while_unsealed(house):
+async def test_ceremonies_answer_only_while_unsealed(harness):
     for path in ("rekey/init", "rekey/update", "rekey/verify", "rekey-recovery-key/init", "generate-root/attempt"):
         for method in ("GET", "PUT", "DELETE"):
             with pytest.raises(Sealed):
-                await house.ask(method, path, {})
+                await harness.ask(method, path, {})
 
 
 # Recovery keys
@@ -239,48 +239,48 @@ async def test_with_shares_there_are_no_recovery_keys(opened):
 
 
 async def test_the_recovery_key_is_replaced_and_the_seal_stays(opened_static):
-    house, path = opened_static, "rekey-recovery-key"
-    nonce = (await begin(house, 2, 2, path=path))["nonce"]
+    harness, path = opened_static, "rekey-recovery-key"
+    nonce = (await begin(harness, 2, 2, path=path))["nonce"]
     with pytest.raises(BadRequest, match="recovery key does not match submitted values"):
-        await give(house, nonce, house.keys[0], forged_beside(house.keys[0]), step=f"{path}/update")
+        await give(harness, nonce, harness.keys[0], forged_beside(harness.keys[0]), step=f"{path}/update")
     with pytest.raises(BadRequest, match="provided during this rekey operation"):
-        await give(house, nonce, house.keys[0], house.keys[0], step=f"{path}/update")
-    done = await give(house, nonce, house.keys[1], step=f"{path}/update")
+        await give(harness, nonce, harness.keys[0], harness.keys[0], step=f"{path}/update")
+    done = await give(harness, nonce, harness.keys[1], step=f"{path}/update")
     assert len(done["keys"]) == 2
-    nonce = (await begin(house, 1, 1, path=path, require_verification=True))["nonce"]
+    nonce = (await begin(harness, 1, 1, path=path, require_verification=True))["nonce"]
     with pytest.raises(BadRequest):
-        await give(house, nonce, *house.keys[:2], step=f"{path}/update")
-    last = await give(house, nonce, *done["keys"], step=f"{path}/update")
-    await give(house, last["verification_nonce"], last["keys"][0], step=f"{path}/verify")
-    await house.keeper.seal()
-    assert (await house.unseal(last["keys"][0]))["sealed"] is False
+        await give(harness, nonce, *harness.keys[:2], step=f"{path}/update")
+    last = await give(harness, nonce, *done["keys"], step=f"{path}/update")
+    await give(harness, last["verification_nonce"], last["keys"][0], step=f"{path}/verify")
+    await harness.keeper.seal()
+    assert (await harness.unseal(last["keys"][0]))["sealed"] is False
 
 
 async def test_recovery_shares_replace_the_root_key_and_get_nothing(opened_static):
-    house = opened_static
-    await house.write(b"kept")
+    harness = opened_static
+    await harness.write(b"kept")
     for more in ({"require_verification": True}, {"secret_shares": 1, "pgp_keys": ["x"]}):
         with pytest.raises(BadRequest, match="not supported when"):
             await begin(
-                house, **{"shares": 1, "threshold": 1, **{k: v for k, v in more.items() if k != "secret_shares"}}
+                harness, **{"shares": 1, "threshold": 1, **{k: v for k, v in more.items() if k != "secret_shares"}}
             )
-    started = await begin(house, 5, 3)
+    started = await begin(harness, 5, 3)
     assert (started["t"], started["n"], started["required"]) == (1, 1, 2)
-    before = house.store.barrier.keys.root_key()
-    done = await give(house, started["nonce"], *house.keys[:2])
+    before = harness.store.barrier.keys.root_key()
+    done = await give(harness, started["nonce"], *harness.keys[:2])
     assert (done["complete"], done["keys"]) == (True, [])
-    assert house.store.barrier.keys.root_key() != before
-    house.store.barrier.seal()
-    await house.keeper.start()
-    assert house.read() == b"kept"
+    assert harness.store.barrier.keys.root_key() != before
+    harness.store.barrier.seal()
+    await harness.keeper.start()
+    assert harness.read() == b"kept"
 
 
-async def test_without_recovery_keys_nothing_can_be_replaced(static_house):
-    await static_house.ask("PUT", "init", {})
+async def test_without_recovery_keys_nothing_can_be_replaced(static_harness):
+    await static_harness.ask("PUT", "init", {})
     for path in ("rekey", "rekey-recovery-key"):
-        nonce = (await begin(static_house, 1, 1, path=path))["nonce"]
+        nonce = (await begin(static_harness, 1, 1, path=path))["nonce"]
         with pytest.raises(BadRequest, match="no recovery key found"):
-            await give(static_house, nonce, "11" * 32, step=f"{path}/update")
+            await give(static_harness, nonce, "11" * 32, step=f"{path}/update")
 
 
 async def test_a_client_that_goes_away_does_not_leave_half_a_rekey(opened, monkeypatch):

@@ -49,12 +49,12 @@ async def test_bad_configurations_are_refused(opened, change, message):
     assert rotation_config(opened.store.barrier) == before
 
 
-async def test_a_sealed_barrier_tells_nothing(house):
+async def test_a_sealed_barrier_tells_nothing(harness):
     with pytest.raises(Sealed):
-        key_status(house.store.barrier)
+        key_status(harness.store.barrier)
     with pytest.raises(Sealed):
-        rotation_config(house.store.barrier)
+        rotation_config(harness.store.barrier)
     with pytest.raises(Sealed):
-        await rotate(house.store.barrier)
+        await rotate(harness.store.barrier)
     with pytest.raises(Sealed):
-        await configure_rotation(house.store.barrier, enabled=False)
+        await configure_rotation(harness.store.barrier, enabled=False)

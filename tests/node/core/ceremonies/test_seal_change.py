@@ -1,8 +1,8 @@
 """An unsealed node moves to a staged seal while the old KMS is gone, and a failed attempt changes nothing."""
 
 import pytest
+from support.ceremonies import STATIC, CeremonyHarness, forged_beside
 from support.fake_kms import FakeKMS
-from support.house import STATIC, House, forged_beside
 
 from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused
 from strongroom_node.core.ceremonies.bodies import RekeyBody
@@ -35,7 +35,7 @@ def old_kms():
 @pytest.fixture
 async def node(old_kms):
     """Return an unsealed node with three recovery keys, a threshold of two, and an unreachable KMS."""
-    node = House(seal=old_kms.seal())
+    node = CeremonyHarness(seal=old_kms.seal())
     await node.store.start()
     node.keys = (await node.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2}))["recovery_keys"]
     await node.write(b"secret")
@@ -65,7 +65,7 @@ async def change_seal(node, seal, keys=None, skip_nodes=()):
 async def restart(node, seal):
     """Start a node with only `seal` over the same store, and return the secret that it reads."""
     await node.keeper.stop()
-    restarted = House(seal=seal, store=node.store)
+    restarted = CeremonyHarness(seal=seal, store=node.store)
     await restarted.keeper.start()
     if not seal.stores_keys:
         await restarted.unseal(*node.keys[1:])
@@ -77,7 +77,7 @@ async def restart(node, seal):
 @pytest.fixture
 async def standby(node, old_kms):
     """Return a second keeper over the node's store. It does not receive the request kinds in `standby.drops`."""
-    standby = House(seal=old_kms.seal(), store=node.store)
+    standby = CeremonyHarness(seal=old_kms.seal(), store=node.store)
     standby.drops = set()
 
     async def catch_up():
@@ -155,12 +155,12 @@ async def test_a_reload_cancels_the_attempt(node):
         await node.keeper.seal_change.update(bytes.fromhex(node.keys[1]), status["nonce"])
 
 
-async def test_a_change_needs_a_staged_seal_and_recovery_keys(static_house):
-    await static_house.ask("PUT", "init", {})
+async def test_a_change_needs_a_staged_seal_and_recovery_keys(static_harness):
+    await static_harness.ask("PUT", "init", {})
     with pytest.raises(BadRequest, match="no new seal is staged"):
-        await static_house.keeper.seal_change.start()
+        await static_harness.keeper.seal_change.start()
     with pytest.raises(BadRequest, match="without recovery keys"):
-        await change_seal(static_house, FakeKMS().seal(), ["00"])
+        await change_seal(static_harness, FakeKMS().seal(), ["00"])
 
 
 class InterruptedKMS(FakeKMS):

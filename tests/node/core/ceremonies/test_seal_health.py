@@ -2,8 +2,8 @@
 
 import pytest
 from structlog.testing import capture_logs
+from support.ceremonies import CeremonyHarness
 from support.fake_kms import FakeKMS
-from support.house import House
 
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, ROOT_KEY_PATH
 from strongroom_node.core.ceremonies.seal_health import HEALTHY_SECONDS, UNHEALTHY_SECONDS, SealWatch
@@ -18,8 +18,8 @@ def service():
 
 
 @pytest.fixture
-async def house(service):
-    made = House(seal=service.seal())
+async def harness(service):
+    made = CeremonyHarness(seal=service.seal())
     await made.store.start()
     keys = await made.ask("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
     made.keys = keys["recovery_keys"]
@@ -28,71 +28,71 @@ async def house(service):
     await made.store.close()
 
 
-def key_ids(house):
-    return {wrapped_key(house.store.barrier.get_plain(path)).key_id for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)}
+def key_ids(harness):
+    return {wrapped_key(harness.store.barrier.get_plain(path)).key_id for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)}
 
 
-async def test_absence_is_told_once_and_counted(service, house):
-    watch = house.keeper.watch
+async def test_absence_is_told_once_and_counted(service, harness):
+    watch = harness.keeper.watch
     assert await watch.look() == HEALTHY_SECONDS
     service.failure = SealUnavailable("connection refused")
     with capture_logs() as logs:
         assert await watch.look() == UNHEALTHY_SECONDS
-        house.time += 60
+        harness.time += 60
         assert await watch.look() == UNHEALTHY_SECONDS
-        house.time += 30
-        assert house.keeper.seal_unreachable_seconds == 90
+        harness.time += 30
+        assert harness.keeper.seal_unreachable_seconds == 90
         service.failure = None
         assert await watch.look() == HEALTHY_SECONDS
-    assert house.keeper.seal_unreachable_seconds == 0
+    assert harness.keeper.seal_unreachable_seconds == 0
     assert [(entry["log_level"], entry["event"]) for entry in logs] == [
         ("warning", "seal is not healthy"),
         ("info", "seal is healthy again"),
     ]
     assert (logs[0]["reason"], logs[1]["after_seconds"]) == ("connection refused", 90)
-    assert (await house.status())["sealed"] is False
+    assert (await harness.status())["sealed"] is False
 
 
-async def test_keys_under_a_rotated_key_are_wrapped_anew_in_one_commit(service, house):
-    assert key_ids(house) == {"key:v1"}
+async def test_keys_under_a_rotated_key_are_wrapped_anew_in_one_commit(service, harness):
+    assert key_ids(harness) == {"key:v1"}
     service.rotate()
-    before = house.store.applied_index
-    assert await house.keeper.watch.look() == HEALTHY_SECONDS
-    assert key_ids(house) == {"key:v2"}
-    assert house.store.applied_index == before + 1
-    await house.keeper.watch.look()
-    assert house.store.applied_index == before + 1
+    before = harness.store.applied_index
+    assert await harness.keeper.watch.look() == HEALTHY_SECONDS
+    assert key_ids(harness) == {"key:v2"}
+    assert harness.store.applied_index == before + 1
+    await harness.keeper.watch.look()
+    assert harness.store.applied_index == before + 1
     service.versions[0] = service.versions[1]  # the old version is gone
-    await house.keeper.stop()
-    again = House(seal=service.seal(), store=house.store)
+    await harness.keeper.stop()
+    again = CeremonyHarness(seal=service.seal(), store=harness.store)
     await again.keeper.start()
     assert not again.keeper.is_sealed
     await again.keeper.seal()
-    assert (await again.unseal(*house.keys))["sealed"] is False
+    assert (await again.unseal(*harness.keys))["sealed"] is False
     await again.keeper.stop()
 
 
-async def test_a_start_after_a_rotation_wraps_anew_too(service, house):
-    await house.keeper.stop()
+async def test_a_start_after_a_rotation_wraps_anew_too(service, harness):
+    await harness.keeper.stop()
     service.rotate()
-    again = House(seal=service.seal(), store=house.store)
+    again = CeremonyHarness(seal=service.seal(), store=harness.store)
     await again.keeper.start()
     await again.keeper.watch.look()
-    assert key_ids(house) == {"key:v2"}
+    assert key_ids(harness) == {"key:v2"}
     await again.keeper.stop()
 
 
-async def test_a_standby_leaves_it_to_the_active_node(service, house, monkeypatch):
+async def test_a_standby_leaves_it_to_the_active_node(service, harness, monkeypatch):
     def refuse():
         raise NotActive("standby")
 
     service.rotate()
-    monkeypatch.setattr(house.store.group, "admit", refuse)
-    assert await house.keeper.watch.look() == HEALTHY_SECONDS
-    assert key_ids(house) == {"key:v1"}
+    monkeypatch.setattr(harness.store.group, "admit", refuse)
+    assert await harness.keeper.watch.look() == HEALTHY_SECONDS
+    assert key_ids(harness) == {"key:v1"}
     monkeypatch.undo()
-    await house.keeper.tend()  # as when it becomes active
-    assert key_ids(house) == {"key:v2"}
+    await harness.keeper.tend()  # as when it becomes active
+    assert key_ids(harness) == {"key:v2"}
 
 
 async def test_what_cannot_be_done_now_is_tried_again_soon(service):
@@ -104,8 +104,8 @@ async def test_what_cannot_be_done_now_is_tried_again_soon(service):
     assert [entry["event"] for entry in logs] == ["stored keys were not wrapped anew"]
 
 
-async def test_a_sealed_node_is_not_tended(service, house):
+async def test_a_sealed_node_is_not_tended(service, harness):
     service.rotate()
-    await house.keeper.seal()
-    await house.keeper.watch.look()
-    assert key_ids(house) == {"key:v1"}
+    await harness.keeper.seal()
+    await harness.keeper.watch.look()
+    assert key_ids(harness) == {"key:v1"}

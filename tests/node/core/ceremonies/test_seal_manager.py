@@ -4,8 +4,8 @@ import asyncio
 import base64
 
 import pytest
+from support.ceremonies import STATIC, CeremonyHarness, forged_beside
 from support.fake_kms import FakeKMS
-from support.house import STATIC, House, forged_beside
 
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, ROOT_KEY_PATH
 from strongroom_node.sdk.errors import BadRequest, Internal, Unavailable
@@ -27,13 +27,13 @@ SEALED = {
 }
 
 
-async def test_the_status_has_exactly_vaults_fields(house):
+async def test_the_status_has_exactly_vaults_fields(harness):
     empty = {**SEALED, "initialized": False, "t": 0, "n": 0}
-    assert await house.ask("GET", "seal-status") == empty
-    made = await house.init()
-    assert await house.ask("GET", "seal-status") == SEALED
-    await house.unseal(*made["keys"][:3])
-    assert await house.ask("GET", "seal-status") == {
+    assert await harness.ask("GET", "seal-status") == empty
+    made = await harness.init()
+    assert await harness.ask("GET", "seal-status") == SEALED
+    await harness.unseal(*made["keys"][:3])
+    assert await harness.ask("GET", "seal-status") == {
         **SEALED,
         "sealed": False,
         "cluster_name": "vault-cluster-1",
@@ -56,49 +56,49 @@ async def test_any_three_of_five_open_and_what_was_written_is_there(opened):
     assert opened.read() == b"kept"
 
 
-async def test_reset_begins_again(house):
-    keys = (await house.init())["keys"]
-    before = await house.unseal(keys[0])
-    assert (await house.ask("PUT", "unseal", {"reset": True, "key": keys[1]}))["progress"] == 0
-    after = await house.unseal(keys[0])
+async def test_reset_begins_again(harness):
+    keys = (await harness.init())["keys"]
+    before = await harness.unseal(keys[0])
+    assert (await harness.ask("PUT", "unseal", {"reset": True, "key": keys[1]}))["progress"] == 0
+    after = await harness.unseal(keys[0])
     assert after["progress"] == 1
     assert after["nonce"] != before["nonce"]
 
 
-async def test_a_share_of_another_length_is_refused_before_it_spoils_the_others(house):
+async def test_a_share_of_another_length_is_refused_before_it_spoils_the_others(harness):
     """As one of a cluster whose key is held by one person, or one that was cut off."""
-    keys = (await house.init())["keys"]
+    keys = (await harness.init())["keys"]
     for typed in ("22" * 32, keys[2][:-2]):
         with pytest.raises(BadRequest, match=r"has 32 bytes and those of this cluster have 33.* still count"):
-            await house.unseal(keys[0], typed)
-        assert (await house.ask("GET", "seal-status"))["progress"] == 1
-    await house.unseal(keys[1], keys[2])
-    assert not (await house.ask("GET", "seal-status"))["sealed"]
+            await harness.unseal(keys[0], typed)
+        assert (await harness.ask("GET", "seal-status"))["progress"] == 1
+    await harness.unseal(keys[1], keys[2])
+    assert not (await harness.ask("GET", "seal-status"))["sealed"]
 
 
-async def test_two_of_three_do_not_open_whatever_the_third_is(house):
-    keys = (await house.init())["keys"]
+async def test_two_of_three_do_not_open_whatever_the_third_is(harness):
+    keys = (await harness.init())["keys"]
     moved = keys[2][:-2] + ("fe" if keys[2].endswith("ff") else "ff")
     for forged in ("11" * 33, "11" * 32 + "00", moved, "00" * 33):
         with pytest.raises(BadRequest):
-            await house.unseal(keys[0], keys[1], forged)
-        status = await house.ask("GET", "seal-status")
+            await harness.unseal(keys[0], keys[1], forged)
+        status = await harness.ask("GET", "seal-status")
         assert (status["sealed"], status["progress"], status["nonce"]) == (True, 0, "")
-    assert "unsealed" not in house.events[3:]
+    assert "unsealed" not in harness.events[3:]
 
 
-async def test_shares_of_two_clusters_do_not_mix(house):
-    other = House()
+async def test_shares_of_two_clusters_do_not_mix(harness):
+    other = CeremonyHarness()
     await other.store.start()
     foreign = (await other.init())["keys"]
     await other.store.close()
-    keys = (await house.init())["keys"]
+    keys = (await harness.init())["keys"]
     with pytest.raises(BadRequest):
-        await house.unseal(keys[0], keys[1], foreign[2])
+        await harness.unseal(keys[0], keys[1], foreign[2])
     with pytest.raises(BadRequest, match=r"message authentication failed|duplicate part"):
-        await house.unseal(*foreign[:3])
-    assert house.keeper.is_sealed
-    assert (await house.unseal(*keys[:3]))["sealed"] is False
+        await harness.unseal(*foreign[:3])
+    assert harness.keeper.is_sealed
+    assert (await harness.unseal(*keys[:3]))["sealed"] is False
 
 
 @pytest.mark.parametrize(
@@ -117,39 +117,39 @@ async def test_shares_of_two_clusters_do_not_mix(house):
         ("text", "failed to decode JSON input: "),
     ],
 )
-async def test_what_is_no_share_is_refused_and_not_counted(house, body, message):
-    await house.init()
+async def test_what_is_no_share_is_refused_and_not_counted(harness, body, message):
+    await harness.init()
     with pytest.raises(BadRequest) as refused:
-        await house.ask("PUT", "unseal", body)
+        await harness.ask("PUT", "unseal", body)
     assert refused.value.messages[0].startswith(message)
-    assert (await house.ask("GET", "seal-status"))["progress"] == 0
+    assert (await harness.ask("GET", "seal-status"))["progress"] == 0
 
 
-async def test_before_init_and_after_unseal(house):
+async def test_before_init_and_after_unseal(harness):
     with pytest.raises(BadRequest, match=r"^Vault is not initialized$"):
-        await house.unseal("00" * 33)
-    assert (await house.ask("PUT", "unseal", {"reset": True}))["initialized"] is False
-    keys = (await house.init(1, 1))["keys"]
-    await house.unseal(keys[0])
-    assert (await house.unseal("11" * 33))["sealed"] is False
+        await harness.unseal("00" * 33)
+    assert (await harness.ask("PUT", "unseal", {"reset": True}))["initialized"] is False
+    keys = (await harness.init(1, 1))["keys"]
+    await harness.unseal(keys[0])
+    assert (await harness.unseal("11" * 33))["sealed"] is False
     with pytest.raises(BadRequest, match="vault is unsealed"):
-        await house.ask("PUT", "unseal", {"reset": True})
+        await harness.ask("PUT", "unseal", {"reset": True})
 
 
-async def test_shares_given_at_the_same_moment_unseal_once(house):
-    keys = (await house.init())["keys"]
-    house.events.clear()
-    await asyncio.gather(*(house.unseal(key) for key in keys for _ in range(3)))
-    assert house.events == ["unsealed"]
+async def test_shares_given_at_the_same_moment_unseal_once(harness):
+    keys = (await harness.init())["keys"]
+    harness.events.clear()
+    await asyncio.gather(*(harness.unseal(key) for key in keys for _ in range(3)))
+    assert harness.events == ["unsealed"]
 
 
-async def test_a_core_that_cannot_start_leaves_the_barrier_closed(house):
-    keys = (await house.init(1, 1))["keys"]
-    house.fail_next = RuntimeError("broken mount table")
+async def test_a_core_that_cannot_start_leaves_the_barrier_closed(harness):
+    keys = (await harness.init(1, 1))["keys"]
+    harness.fail_next = RuntimeError("broken mount table")
     with pytest.raises(RuntimeError):
-        await house.unseal(keys[0])
-    assert house.keeper.is_sealed
-    assert (await house.unseal(keys[0]))["sealed"] is False
+        await harness.unseal(keys[0])
+    assert harness.keeper.is_sealed
+    assert (await harness.unseal(keys[0]))["sealed"] is False
 
 
 async def test_sealing_forgets_half_done_ceremonies(opened):
@@ -181,20 +181,20 @@ async def test_nothing_secret_is_printed(opened):
 async def test_a_node_with_a_static_seal_opens_at_its_start(opened_static):
     await opened_static.write(b"kept")
     opened_static.store.barrier.seal()
-    again = House("static", STATIC, opened_static.store)
+    again = CeremonyHarness("static", STATIC, opened_static.store)
     await again.keeper.start()
     assert not again.keeper.is_sealed
     assert again.read() == b"kept"
     assert again.events == ["unsealed"]
 
 
-async def test_start_before_init_or_with_shares_waits_for_operators(house, static_house):
-    await static_house.keeper.start()
-    await house.keeper.start()
-    await house.init()
-    await house.keeper.start()
-    assert house.keeper.is_sealed
-    assert static_house.keeper.is_sealed
+async def test_start_before_init_or_with_shares_waits_for_operators(harness, static_harness):
+    await static_harness.keeper.start()
+    await harness.keeper.start()
+    await harness.init()
+    await harness.keeper.start()
+    assert harness.keeper.is_sealed
+    assert static_harness.keeper.is_sealed
 
 
 async def test_recovery_keys_reopen_what_an_operator_sealed_and_only_with_the_seal(opened_static):
@@ -204,7 +204,7 @@ async def test_recovery_keys_reopen_what_an_operator_sealed_and_only_with_the_se
     assert opened_static.keeper.is_sealed
     assert (await opened_static.unseal(*opened_static.keys[:2]))["sealed"] is False
     opened_static.store.barrier.seal()
-    stranger = House("static", {**STATIC, "current_key": "22" * 32}, opened_static.store)
+    stranger = CeremonyHarness("static", {**STATIC, "current_key": "22" * 32}, opened_static.store)
     with pytest.raises(BadRequest):
         await stranger.unseal(*opened_static.keys[:2])
     with pytest.raises(UnwrapFailed):
@@ -212,31 +212,31 @@ async def test_recovery_keys_reopen_what_an_operator_sealed_and_only_with_the_se
     assert stranger.keeper.is_sealed
 
 
-async def test_without_recovery_keys_no_share_opens(static_house):
-    await static_house.ask("PUT", "init", {})
-    await static_house.keeper.seal()
+async def test_without_recovery_keys_no_share_opens(static_harness):
+    await static_harness.ask("PUT", "init", {})
+    await static_harness.keeper.seal()
     with pytest.raises(BadRequest, match="no recovery key found"):
-        await static_house.unseal("11" * 32)
-    assert static_house.keeper.is_sealed
+        await static_harness.unseal("11" * 32)
+    assert static_harness.keeper.is_sealed
 
 
 async def test_the_previous_key_opens_and_the_current_one_takes_over(opened_static):
     store = opened_static.store
     store.barrier.seal()
     rotated = {"current_key_id": "k2", "current_key": "22" * 32}
-    both = House("static", {**rotated, "previous_key_id": "k1", "previous_key": "11" * 32}, store)
+    both = CeremonyHarness("static", {**rotated, "previous_key_id": "k1", "previous_key": "11" * 32}, store)
     await both.keeper.start()
     assert not both.keeper.is_sealed
     await both.keeper.watch.look()
     store.barrier.seal()
-    only_new = House("static", rotated, store)
+    only_new = CeremonyHarness("static", rotated, store)
     await only_new.keeper.start()
     assert not only_new.keeper.is_sealed
     await only_new.keeper.seal()
     assert (await only_new.unseal(*opened_static.keys[:2]))["sealed"] is False
     store.barrier.seal()
     with pytest.raises(UnwrapFailed, match="neither current nor previous"):
-        await House("static", STATIC, store).keeper.start()
+        await CeremonyHarness("static", STATIC, store).keeper.start()
 
 
 async def test_wrapped_keys_cannot_change_places(opened_static):
@@ -252,50 +252,53 @@ async def test_wrapped_keys_cannot_change_places(opened_static):
 async def test_another_kind_of_seal_is_refused_by_name(opened_static):
     opened_static.store.barrier.seal()
     message = r'sealed with "static".*to migrate, keep the stanza seal "static" and add disabled = "true" to it'
-    for house in (House(store=opened_static.store), House(seal=FakeKMS().seal(), store=opened_static.store)):
+    for harness in (
+        CeremonyHarness(store=opened_static.store),
+        CeremonyHarness(seal=FakeKMS().seal(), store=opened_static.store),
+    ):
         with pytest.raises(SealConfigInvalid, match=message):
-            house.keeper.custody.check_kind()
+            harness.keeper.custody.check_kind()
         with pytest.raises(SealConfigInvalid, match=message):
-            await house.keeper.start()
+            await harness.keeper.start()
         with pytest.raises(Internal, match=message):
-            await house.unseal(*opened_static.keys)
-        assert (await house.status())["migration"] is False
-        await house.keeper.stop()
+            await harness.unseal(*opened_static.keys)
+        assert (await harness.status())["migration"] is False
+        await harness.keeper.stop()
 
 
 async def test_a_service_that_wraps_and_does_not_unwrap_gets_no_keys():
     """As with rights to encrypt only: the next start would find out, and the store would be lost."""
     service = FakeKMS()
-    house = House(seal=service.seal())
-    await house.store.start()
+    harness = CeremonyHarness(seal=service.seal())
+    await harness.store.start()
 
     async def refuse(_wrapped):
         raise SealRefused("kms:Decrypt is not allowed")
 
     decrypt, service.decrypt = service.decrypt, refuse
     with pytest.raises(Unavailable, match="the seal refuses: kms:Decrypt is not allowed"):
-        await house.ask("PUT", "init", {})
-    assert not house.keeper.is_initialized
+        await harness.ask("PUT", "init", {})
+    assert not harness.keeper.is_initialized
     service.decrypt = decrypt
-    assert (await house.ask("PUT", "init", {}))["root_token"]
-    assert not house.keeper.is_sealed
-    await house.keeper.stop()
+    assert (await harness.ask("PUT", "init", {}))["root_token"]
+    assert not harness.keeper.is_sealed
+    await harness.keeper.stop()
 
 
 async def test_ceremonies_tell_that_the_seal_is_away():
     service = FakeKMS()
-    house = House(seal=service.seal())
-    await house.store.start()
-    keys = (await house.ask("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1}))["recovery_keys"]
+    harness = CeremonyHarness(seal=service.seal())
+    await harness.store.start()
+    keys = (await harness.ask("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1}))["recovery_keys"]
     service.failure = SealUnavailable("connection refused")
     for path in ("rekey", "rekey-recovery-key"):
-        nonce = (await house.ask("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
+        nonce = (await harness.ask("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
         with pytest.raises(Unavailable, match="the seal cannot be reached: connection refused"):
-            await house.ask("PUT", f"{path}/update", {"key": keys[0], "nonce": nonce})
-    await house.write(b"an open node does not need it")
-    await house.keeper.seal()
+            await harness.ask("PUT", f"{path}/update", {"key": keys[0], "nonce": nonce})
+    await harness.write(b"an open node does not need it")
+    await harness.keeper.seal()
     with pytest.raises(Unavailable, match="the seal cannot be reached"):
-        await house.unseal(*keys)
+        await harness.unseal(*keys)
     service.failure = None
-    assert (await house.unseal(*keys))["sealed"] is False
-    await house.keeper.stop()
+    assert (await harness.unseal(*keys))["sealed"] is False
+    await harness.keeper.stop()

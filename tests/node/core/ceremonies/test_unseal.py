@@ -4,7 +4,7 @@ import asyncio
 from dataclasses import dataclass
 
 import pytest
-from support.house import STATIC, House, forged_beside
+from support.ceremonies import STATIC, CeremonyHarness, forged_beside
 
 from strongroom_node.core.ceremonies import seal_manager
 from strongroom_node.core.ceremonies.migration import Migration
@@ -18,8 +18,8 @@ from strongroom_storage.seal.shares import decode_share
 class Invitation:
     """A member's invitation. To enter is to get a copy of its store."""
 
-    member: House
-    node: House
+    member: CeremonyHarness
+    node: CeremonyHarness
     refusal: Exception | None = None
 
     def __post_init__(self):
@@ -32,21 +32,21 @@ class Invitation:
         self.node.store.backend.apply(list(self.member.store.backend.moment().items()))
 
 
-def unsealing_of(house):
-    custody = Custody(house.store.barrier, house.seal)
+def unsealing_of(harness):
+    custody = Custody(harness.store.barrier, harness.seal)
     return Unsealing(custody, Migration(custody))
 
 
 @pytest.fixture
 async def newcomer():
-    made = House()
+    made = CeremonyHarness()
     yield made
     await made.store.close()
 
 
 @pytest.fixture
 async def static_newcomer():
-    made = House("static", STATIC)
+    made = CeremonyHarness("static", STATIC)
     yield made
     await made.store.close()
 

@@ -35,7 +35,7 @@ async def connect(node, address, name="pg", **more):
 
 
 @asynccontextmanager
-async def running_house():
+async def running_harness():
     """A node with an engine at `database/`."""
     async with running_node() as made:
         made.time = time.time()  # PostgreSQL has its own clock
@@ -53,7 +53,7 @@ async def running_house():
 
 @pytest.fixture
 async def node(postgres):
-    async with running_house() as made:
+    async with running_harness() as made:
         await connect(made, postgres.address)
         yield made
 

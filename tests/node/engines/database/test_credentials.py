@@ -11,7 +11,7 @@ from strongroom_node.expiration.intents import LeaseIntent
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.request import Operation, Request
 
-from .conftest import connect, rows, running_house
+from .conftest import connect, rows, running_harness
 
 USERS = "SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%'"
 
@@ -137,7 +137,7 @@ async def test_users_without_a_lease_are_listed_and_removed(node, ask):
 async def test_the_server_gets_no_password():
     """It logs statements if it is asked to."""
     with running_postgres(log_statement="all") as server:
-        async with running_house() as node:
+        async with running_harness() as node:
             await connect(node, server.address)
             made = await node.ask("read", "database/creds/readonly")
             assert "SCRAM-SHA-256$4096:" in server.log

@@ -10,7 +10,7 @@ from strongroom_node.engines.database import database
 from strongroom_node.engines.database.plugins import postgresql
 from strongroom_node.sdk.errors import NotFound, SystemUnreachable, Unavailable
 
-from .conftest import connect, running_house
+from .conftest import connect, running_harness
 
 USERS = "SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%'"
 
@@ -23,7 +23,7 @@ async def relay(postgres):
 
 @pytest.fixture
 async def node(relay):
-    async with running_house() as made:
+    async with running_harness() as made:
         await connect(made, relay.address)
         yield made
 

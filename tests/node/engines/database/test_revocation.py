@@ -10,7 +10,7 @@ from support.postgres import ADMIN, ADMIN_PASSWORD, running_postgres
 from strongroom_node.engines.database.plugins.postgresql_revocation import Revocation
 from strongroom_node.sdk.errors import NotFound
 
-from .conftest import connect, running_house
+from .conftest import connect, running_harness
 
 CREATE = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'; "
 READER = CREATE + 'GRANT SELECT ON orders TO "{{name}}"; '
@@ -81,7 +81,7 @@ def administrator(request):
 @pytest.fixture
 async def scene(administrator):
     with running_postgres() as server, ExitStack() as stack:
-        async with running_house() as node:
+        async with running_harness() as node:
             scene = Scene(node, server, stack)
             scene.admin(SCHEMA.format(attributes=ATTRIBUTES[administrator]))
             await connect(node, server.address, username="keeper", password="keeper")

@@ -12,14 +12,14 @@ from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.rotation import Account, Passwords
 
-from .conftest import ROUNDS, connect, running_house
+from .conftest import ROUNDS, connect, running_harness
 
 
 @pytest.fixture
 async def owned(postgres, ask):
     """A node whose connection has a user of its own."""
     ask("CREATE ROLE root_of_pg LOGIN SUPERUSER PASSWORD 'first'")
-    async with running_house() as made:
+    async with running_harness() as made:
         await connect(made, postgres.address, username="root_of_pg", password="first")
         yield made
     ask("DROP ROLE root_of_pg")

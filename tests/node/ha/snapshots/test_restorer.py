@@ -7,8 +7,8 @@ import shutil
 from functools import partial
 
 import pytest
+from support.ceremonies import STATIC
 from support.fake_kms import FakeKMS
-from support.house import STATIC
 from support.raft_node import Body, running_raft_node
 
 from strongroom_cluster.errors import ProposalRefused, ProposalUndecided

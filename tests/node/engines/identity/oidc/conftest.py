@@ -5,7 +5,7 @@ import pytest
 from support.node import running_node
 
 
-class House:
+class ProviderHarness:
     """A node, and `ann`, who may read everything below `identity/oidc/`."""
 
     def __init__(self, node):
@@ -39,8 +39,8 @@ class House:
 
 
 @pytest.fixture
-async def house():
+async def harness():
     async with running_node(api_addr="http://127.0.0.1:8200") as node:
-        made = House(node)
+        made = ProviderHarness(node)
         await made.move_in()
         yield made

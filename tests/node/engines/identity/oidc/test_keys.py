@@ -7,9 +7,9 @@ from strongroom_node.sdk import errors
 
 
 @pytest.fixture
-async def key(house):
-    await house.write("key/k", algorithm="ES256", allowed_client_ids="*", rotation_period="1h", verification_ttl="2h")
-    return house
+async def key(harness):
+    await harness.write("key/k", algorithm="ES256", allowed_client_ids="*", rotation_period="1h", verification_ttl="2h")
+    return harness
 
 
 async def test_the_next_key_is_published_before_it_signs(key):
@@ -66,10 +66,10 @@ async def test_another_algorithm_means_other_keys_at_once(key):
     assert (await key.read("key/k"))["rotation_period"] == 3600, "what was not given stays"
 
 
-async def test_no_private_number_is_published(house):
+async def test_no_private_number_is_published(harness):
     for algorithm in ALGORITHMS:
-        await house.write(f"key/{algorithm}", algorithm=algorithm)
-    for one in (await house.plain("read", ".well-known/keys"))[1]["keys"]:
+        await harness.write(f"key/{algorithm}", algorithm=algorithm)
+    for one in (await harness.plain("read", ".well-known/keys"))[1]["keys"]:
         assert not {"d", "p", "q", "dp", "dq", "qi", "k"} & one.keys()
         assert {"kid", "alg", "use", "kty"} <= one.keys()
 
@@ -91,9 +91,9 @@ async def test_settings_that_are_refused(key, fields, told):
     assert told in refused.messages[0]
 
 
-async def test_the_default_key_is_made_when_it_is_needed(house):
-    assert await house.key_ids() == []
-    assert (await house.read("key/default"))["allowed_client_ids"] == ("*",)
-    await house.write("role/r", key="default")
-    assert len(await house.key_ids()) == 2
-    assert (await house.node.ask("list", "identity/oidc/key")).data["keys"] == ["default"]
+async def test_the_default_key_is_made_when_it_is_needed(harness):
+    assert await harness.key_ids() == []
+    assert (await harness.read("key/default"))["allowed_client_ids"] == ("*",)
+    await harness.write("role/r", key="default")
+    assert len(await harness.key_ids()) == 2
+    assert (await harness.node.ask("list", "identity/oidc/key")).data["keys"] == ["default"]

@@ -15,8 +15,8 @@ CHALLENGE = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM"
 class Shop:
     """A client of one provider, and the steps of a login."""
 
-    def __init__(self, house, client):
-        self.house, self.client = house, client
+    def __init__(self, harness, client):
+        self.harness, self.client = harness, client
 
     async def code(self, user=None, provider="p", **fields):
         asked = {
@@ -26,28 +26,30 @@ class Shop:
             "scope": "openid",
         }
         path = f"provider/{provider}/authorize"
-        status, answer = await self.house.plain("read", path, user or self.house.ann, **{**asked, **fields})
+        status, answer = await self.harness.plain("read", path, user or self.harness.ann, **{**asked, **fields})
         return answer["code"] if status == 200 else answer["error"]
 
     async def tokens(self, code, provider="p", **fields):
         given = {"grant_type": "authorization_code", "code": code, "redirect_uri": CALLBACK}
         given |= {name: self.client[name] for name in ("client_id", "client_secret") if name in self.client}
-        return await self.house.plain("update", f"provider/{provider}/token", **{**given, **fields})
+        return await self.harness.plain("update", f"provider/{provider}/token", **{**given, **fields})
 
     async def claims(self, access, provider="p"):
-        return await self.house.plain("read", f"provider/{provider}/userinfo", access)
+        return await self.harness.plain("read", f"provider/{provider}/userinfo", access)
 
 
-async def shop_of(house, name, **fields):
-    await house.write(f"client/{name}", **{"redirect_uris": CALLBACK, "assignments": "allow_all", "key": "k", **fields})
-    return Shop(house, await house.read(f"client/{name}"))
+async def shop_of(harness, name, **fields):
+    await harness.write(
+        f"client/{name}", **{"redirect_uris": CALLBACK, "assignments": "allow_all", "key": "k", **fields}
+    )
+    return Shop(harness, await harness.read(f"client/{name}"))
 
 
 @pytest.fixture
-async def shop(house):
-    await house.write("key/k", algorithm="ES256", allowed_client_ids="*")
-    await house.write("provider/p", allowed_client_ids="*")
-    return await shop_of(house, "app")
+async def shop(harness):
+    await harness.write("key/k", algorithm="ES256", allowed_client_ids="*")
+    await harness.write("provider/p", allowed_client_ids="*")
+    return await shop_of(harness, "app")
 
 
 async def test_a_code_is_good_once(shop):
@@ -57,13 +59,13 @@ async def test_a_code_is_good_once(shop):
 
 
 async def test_a_code_is_for_one_client_one_provider_and_a_short_time(shop):
-    other = await shop_of(shop.house, "other")
-    await shop.house.write("provider/q", allowed_client_ids="*")
+    other = await shop_of(shop.harness, "other")
+    await shop.harness.write("provider/q", allowed_client_ids="*")
     assert (await other.tokens(await shop.code()))[0] == 400
     assert (await shop.tokens(await shop.code(), "q"))[0] == 400
     assert (await shop.tokens(await shop.code(), redirect_uri=f"{CALLBACK}/x"))[1]["error"] == "invalid_grant"
     late = await shop.code()
-    shop.house.node.time += 300
+    shop.harness.node.time += 300
     assert (await shop.tokens(late))[1]["error"] == "invalid_grant"
 
 
@@ -71,27 +73,27 @@ async def test_codes_and_access_tokens_are_not_each_other(shop):
     code = await shop.code()
     assert (await shop.claims(code))[0] == 401
     access = (await shop.tokens(code))[1]["access_token"]
-    assert (await shop.claims(access)) == (200, {"sub": shop.house.ann_id})
+    assert (await shop.claims(access)) == (200, {"sub": shop.harness.ann_id})
     assert (await shop.tokens(access))[0] == 400
-    assert (await shop.claims(shop.house.ann))[0] == 401, "a token of ours is no access token"
+    assert (await shop.claims(shop.harness.ann))[0] == 401, "a token of ours is no access token"
     assert (await shop.claims(access, "default"))[0] == 401
-    refused = await shop.house.node.refusal("read", "identity/oidc/token/r", access)
+    refused = await shop.harness.node.refusal("read", "identity/oidc/token/r", access)
     assert "invalid token" in refused.messages[0], "nor is an access token one of ours"
 
 
 async def test_an_access_token_ends_with_all_that_it_stands_for(shop):
-    house = shop.house
-    await house.write("assignment/a", entity_ids=house.ann_id)
-    await house.write("client/app", assignments="a", access_token_ttl="1h")
+    harness = shop.harness
+    await harness.write("assignment/a", entity_ids=harness.ann_id)
+    await harness.write("client/app", assignments="a", access_token_ttl="1h")
     access = (await shop.tokens(await shop.code()))[1]["access_token"]
     assert (await shop.claims(access))[0] == 200
-    await house.write("assignment/a", entity_ids=[])
+    await harness.write("assignment/a", entity_ids=[])
     assert (await shop.claims(access))[0] == 400
-    await house.write("assignment/a", entity_ids=house.ann_id)
-    house.node.time += 3600
+    await harness.write("assignment/a", entity_ids=harness.ann_id)
+    harness.node.time += 3600
     assert (await shop.claims(access))[0] == 401
     access = (await shop.tokens(await shop.code()))[1]["access_token"]
-    await house.node.ask("delete", "identity/oidc/client/app")
+    await harness.node.ask("delete", "identity/oidc/client/app")
     assert (await shop.claims(access))[0] == 401
 
 
@@ -104,15 +106,15 @@ async def test_clients_prove_who_they_are(shop):
 
 async def test_a_key_signs_for_its_clients_only(shop):
     code = await shop.code()
-    await shop.house.write("key/k", allowed_client_ids="other")
+    await shop.harness.write("key/k", allowed_client_ids="other")
     assert (await shop.tokens(code))[1]["error_description"] == "client is not authorized to use the key"
-    await shop.house.write("key/k", allowed_client_ids=shop.client["client_id"])
+    await shop.harness.write("key/k", allowed_client_ids=shop.client["client_id"])
     assert (await shop.tokens(code))[0] == 200
 
 
 async def test_made_up_codes_write_nothing(shop):
     code = await shop.code()
-    backend = shop.house.node.core.parts.barrier.backend
+    backend = shop.harness.node.core.parts.barrier.backend
     before = backend.epoch
     assert (await shop.tokens(code[:-1] + ("a" if code[-1] != "a" else "b")))[1]["error"] == "invalid_grant"
     assert backend.epoch == before
@@ -129,7 +131,7 @@ async def test_proof_keys(shop):
     assert (await shop.tokens(await shop.code(), code_verifier=VERIFIER))[0] == 400
     for wrong in ({"code_challenge": "x" * 42}, {"code_challenge": CHALLENGE, "code_challenge_method": "none"}):
         assert await shop.code(**wrong) == "invalid_request"
-    public = await shop_of(shop.house, "public", client_type="public")
+    public = await shop_of(shop.harness, "public", client_type="public")
     assert await public.code() == "invalid_request"
     assert (await public.tokens(await public.code(**proof), code_verifier=VERIFIER))[0] == 200
 
@@ -153,38 +155,38 @@ async def test_what_is_not_authorized(shop, fields, error):
 
 
 async def test_who_may_log_in(shop):
-    house = shop.house
-    bob, bob_id = await house.user("bob")
-    group = (await house.node.ask("update", "identity/group", name="g", member_entity_ids=[bob_id])).data["id"]
-    await house.write("assignment/a", group_ids=group)
-    await house.write("client/app", assignments="a")
+    harness = shop.harness
+    bob, bob_id = await harness.user("bob")
+    group = (await harness.node.ask("update", "identity/group", name="g", member_entity_ids=[bob_id])).data["id"]
+    await harness.write("assignment/a", group_ids=group)
+    await harness.write("client/app", assignments="a")
     assert await shop.code() == "access_denied"
     assert len(await shop.code(bob)) > 40
-    await house.write("provider/p", allowed_client_ids="another")
+    await harness.write("provider/p", allowed_client_ids="another")
     assert await shop.code(bob) == "unauthorized_client"
 
 
 async def test_a_login_that_is_too_old(shop):
-    shop.house.node.time += 100
+    shop.harness.node.time += 100
     assert await shop.code(max_age=99) == "max_age_violation"
     assert len(await shop.code(max_age=100)) > 40
 
 
 async def test_what_has_ended_goes(shop):
-    view = shop.house.node.core.parts.identity.oidc
+    view = shop.harness.node.core.parts.identity.oidc
     await shop.code()
     await shop.tokens(await shop.code())
     assert len(view.walk("grant/")) == 2
     for seconds, left in ((200, 2), (200, 1), (86400, 0)):
-        shop.house.node.time += seconds
-        await shop.house.node.core.periodic.sweep()
+        shop.harness.node.time += seconds
+        await shop.harness.node.core.periodic.sweep()
         assert len(view.walk("grant/")) == left
 
 
 async def test_scopes_that_make_the_same_claim(shop):
     for name in ("s", "t"):
-        await shop.house.write(f"scope/{name}", template='{"a": 1}')
-    written = await shop.house.write("provider/p", scopes_supported="s,t")
+        await shop.harness.write(f"scope/{name}", template='{"a": 1}')
+    written = await shop.harness.write("provider/p", scopes_supported="s,t")
     assert 'both make the claim "a"' in written.warnings[0]
     assert (await shop.tokens(await shop.code(scope="openid s")))[0] == 200
     status, refused = await shop.tokens(await shop.code(scope="openid s t"))
@@ -193,12 +195,12 @@ async def test_scopes_that_make_the_same_claim(shop):
 
 
 async def test_what_is_referred_to_stays(shop):
-    house = shop.house
-    await house.write("scope/s", template='{"a": 1}')
-    await house.write("assignment/a")
-    await house.write("client/app", assignments="a")
-    await house.write("provider/p", scopes_supported="s")
+    harness = shop.harness
+    await harness.write("scope/s", template='{"a": 1}')
+    await harness.write("assignment/a")
+    await harness.write("client/app", assignments="a")
+    await harness.write("provider/p", scopes_supported="s")
     for path in ("scope/s", "assignment/a", "key/k"):
-        assert "currently referenced" in (await house.node.refusal("delete", f"identity/oidc/{path}")).messages[0]
-    listed = await house.node.ask("list", "identity/oidc/provider", allowed_client_id="x")
+        assert "currently referenced" in (await harness.node.refusal("delete", f"identity/oidc/{path}")).messages[0]
+    listed = await harness.node.ask("list", "identity/oidc/provider", allowed_client_id="x")
     assert listed.data["keys"] == ["default", "p"]

@@ -9,25 +9,25 @@ from strongroom_node.sdk import errors
 
 
 @pytest.fixture
-async def role(house):
-    await house.write("key/k", algorithm="ES256", allowed_client_ids="app")
-    await house.write("role/r", key="k", client_id="app", ttl="10m")
-    return house
+async def role(harness):
+    await harness.write("key/k", algorithm="ES256", allowed_client_ids="app")
+    await harness.write("role/r", key="k", client_id="app", ttl="10m")
+    return harness
 
 
-async def token(house, role="r"):
-    return (await house.read(f"token/{role}", house.ann))["token"]
+async def token(harness, role="r"):
+    return (await harness.read(f"token/{role}", harness.ann))["token"]
 
 
-async def is_active(house, text, **fields):
-    status, answer = await house.plain("update", "introspect", "root", token=text, **fields)
+async def is_active(harness, text, **fields):
+    status, answer = await harness.plain("update", "introspect", "root", token=text, **fields)
     assert status == 200
     assert answer["active"] or answer["error"]
     return answer["active"]
 
 
-async def claims_of(house, text):
-    public = next(key for key in (await house.plain("read", ".well-known/keys"))[1]["keys"])
+async def claims_of(harness, text):
+    public = next(key for key in (await harness.plain("read", ".well-known/keys"))[1]["keys"])
     return jwt.decode(text, ECKey.import_key(public), algorithms=["ES256"]).claims
 
 
@@ -117,17 +117,17 @@ async def test_roles(role):
 @pytest.mark.parametrize(
     "issuer", ["x", "ftp://a", "https://a/b", "https://a?b", "https://u@a", "https://a:x", "https://"]
 )
-async def test_an_issuer_is_scheme_host_and_port(house, issuer):
-    assert "invalid issuer" in (await house.node.refusal("update", "identity/oidc/config", issuer=issuer)).messages[0]
+async def test_an_issuer_is_scheme_host_and_port(harness, issuer):
+    assert "invalid issuer" in (await harness.node.refusal("update", "identity/oidc/config", issuer=issuer)).messages[0]
 
 
-async def test_rsa_signs_off_the_event_loop(house, monkeypatch):
-    await house.write("role/r", key="default")
+async def test_rsa_signs_off_the_event_loop(harness, monkeypatch):
+    await harness.write("role/r", key="default")
     ran = []
-    system = house.node.core.parts.router.find("identity/x").engine.system
+    system = harness.node.core.parts.router.find("identity/x").engine.system
     run = type(system).run_blocking
     monkeypatch.setattr(
         type(system), "run_blocking", lambda self, work, *args: (ran.append(work), run(self, work, *args))[1]
     )
-    await house.read("token/r", house.ann)
+    await harness.read("token/r", harness.ann)
     assert [work.__name__ for work in ran] == [keyring.KeyRing.sign.__name__]

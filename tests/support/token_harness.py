@@ -52,22 +52,22 @@ class Stretches:
 
 
 class Engines:
-    """What a house's secrets are in; a test may replace its methods."""
+    """What a harness's secrets are in; a test may replace its methods."""
 
-    def __init__(self, house):
-        self.house = house
+    def __init__(self, harness):
+        self.harness = harness
 
     async def revoke(self, lease):
-        await self.house.revoke_secret(lease)
+        await self.harness.revoke_secret(lease)
 
     async def revoke_together(self, leases):
-        return await self.house.revoke_together(leases)
+        return await self.harness.revoke_together(leases)
 
     def drop(self, tx, leases):
         pass
 
 
-class TokenHouse:
+class TokenHarness:
     """One node's tokens and leases; `revoked` has the leases its engine took back."""
 
     def __init__(self, store, clock):
@@ -85,9 +85,9 @@ class TokenHouse:
         await store.start()
         await store.barrier.keyring.initialize(ROOT_KEY)
         store.barrier.unseal(ROOT_KEY)
-        house = cls(store, clock)
-        await house.tokens.prepare()
-        return house
+        harness = cls(store, clock)
+        await harness.tokens.prepare()
+        return harness
 
     def attach(self):
         """What a process that starts anew has: the store and nothing else."""
@@ -145,10 +145,10 @@ class TokenHouse:
         return await self.intend(entry, **more).settle({"password": "x"})
 
     def require_live(self):
-        """No mount of this house ends."""
+        """No mount of this harness ends."""
 
     async def require_active(self):
-        """This house has one node."""
+        """This harness has one node."""
 
     def records(self):
         """Every key of tokens, leases and cubbyholes, but for what a cluster always has."""

@@ -16,7 +16,7 @@ def forged_beside(*shares):
     return "11" * 32 + f"{coordinate:02x}"
 
 
-class House:
+class CeremonyHarness:
     """A store, a keeper and everything the core would do, written down."""
 
     def __init__(self, kind="shamir", settings=None, store=None, *, seal=None, old=None):
