@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import asyncpg
 import pytest
-from cluster.postgresql.conftest import House, harness
+from cluster.postgresql.conftest import DatabaseHarness, harness
 from cluster.postgresql.test_appends import *  # noqa: F403
 from cluster.postgresql.test_database import (
     own_harness,
@@ -50,7 +50,7 @@ async def test_a_pooler_that_shares_backends_is_rejected_and_left_unchanged(
             pooler.url, min_size=backends, max_size=backends, statement_cache_size=0
         ) as pool:
             await asyncio.gather(*(pool.execute("SELECT pg_sleep(0.1)") for _ in range(backends)))
-            nodes = House(tmp_path, pooler.url)
+            nodes = DatabaseHarness(tmp_path, pooler.url)
             nodes.settings["connect_retries_max"] = 0
             with pytest.raises(StorageError, match="session mode"):
                 await nodes.start("a")

@@ -1,4 +1,4 @@
-"""Houses in the states that ceremonies start from, and people with OpenPGP keys."""
+"""Harnesses in the states that ceremonies start from, and people with OpenPGP keys."""
 
 import base64
 
