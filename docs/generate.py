@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from strongroom_client.settings import TIMEOUT_SECONDS_DEFAULT
-from strongroom_node.cli.command import Command, Group
+from strongroom_node.cli.command import Command, CommandGroup
 from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.help import _format_flag_help, _format_value_hint
 from strongroom_node.cli.http_flags import HTTP_FLAGS
-from strongroom_node.cli.lookup import load
-from strongroom_node.cli.tree import COMMANDS, Node
+from strongroom_node.cli.lookup import load_command
+from strongroom_node.cli.tree import COMMANDS, CommandNode
 from strongroom_node.config import availability, environment, listener, registration, schema, storage, telemetry, values
 from strongroom_node.config.load import _LOCKOUT
 from strongroom_node.sdk.durations import format_duration
@@ -80,13 +80,13 @@ def format_names(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in names)
 
 
-def walk_commands(nodes: Mapping[str, Node], prefix: str = "") -> Iterator[tuple[str, str, Command]]:
+def walk_commands(nodes: Mapping[str, CommandNode], prefix: str = "") -> Iterator[tuple[str, str, Command]]:
     """Yield the full name, summary and declaration of every command, in alphabetical order."""
     for name, node in sorted(nodes.items()):
-        if isinstance(node, Group):
+        if isinstance(node, CommandGroup):
             yield from walk_commands(node.children, f"{prefix}{name} ")
         else:
-            yield prefix + name, node.summary, load(node)
+            yield prefix + name, node.summary, load_command(node)
 
 
 def format_flags(flags: Iterable[Flag]) -> str:

@@ -196,9 +196,9 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--no-write", action="store_true", help="print only")
     options = parser.parse_args(arguments)
     machine = results.describe_machine()
-    rows = asyncio.run(measured(options.many))
+    rows = asyncio.run(measured(options.get_list))
     missed = [row["name"] for row in rows if row["at most"] and row["value"] > row["at most"]]
     print("\nnot reached: " + ", ".join(missed) if missed else "\neverything promised was reached", file=sys.stderr)
     if not options.no_write:
-        results.write("authority", machine, {"certificates": options.many}, rows=rows, missed=missed)
+        results.write("authority", machine, {"certificates": options.get_list}, rows=rows, missed=missed)
     return 1 if missed else 0

@@ -10,8 +10,8 @@ _WAITS = re.compile(
 )
 
 FUNCTIONS = {
-    ("http/server/connection.py", "_send"): "write the response",
-    ("http/wire/messages.py", "_read_head"): "parse the request",
+    ("server/connection.py", "_send"): "write the response",
+    ("wire/messages.py", "_read_head"): "parse the request",
     ("core/pipeline.py", "_route"): "route",
     ("core/pipeline.py", "_authenticate"): "token",
     ("core/pipeline.py", "_count_use"): "token",
@@ -22,9 +22,9 @@ FUNCTIONS = {
     ("core/pipeline.py", "handle"): "pipeline itself",
 }
 FILES = (
-    ("strongroom_node/http/head", "parse the request"),
+    ("strongroom_node/http/wire/head", "parse the request"),
     ("strongroom_node/http/decode", "parse the request"),
-    ("strongroom_node/http/answer", "write the response"),
+    ("strongroom_node/http/response", "write the response"),
     ("strongroom_node/http/", "connection"),
     ("strongroom_node/ha/", "node selection"),
     ("strongroom_node/audit/", "audit"),

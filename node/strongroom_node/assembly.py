@@ -8,11 +8,11 @@ from strongroom_node.core.cluster.interface import Alone, ClusterSide
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.core import Core
 from strongroom_node.core.host import Host
-from strongroom_node.system.paths import system_type
+from strongroom_node.system.paths import declare_system_type
 from strongroom_storage.seal.protocol import Seal
 
 
-def make_core(
+def create_core(
     store: NodeStore,
     seal: Seal,
     config: CoreConfig,
@@ -23,5 +23,5 @@ def make_core(
 ) -> Core:
     """Create a core with the `sys/` engine registered, ready to be started."""
     core = Core(store, seal, config, now, old_seal, host, make_side)
-    core.parts.plugins.provide(system_type(core.parts, core))
+    core.parts.plugins.provide(declare_system_type(core.parts, core))
     return core

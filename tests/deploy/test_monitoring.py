@@ -11,8 +11,8 @@ import pytest
 import yaml
 from support.debian import package
 
-from strongroom_node.cli.command import Entry, Group
-from strongroom_node.cli.commands.debug import ASKED
+from strongroom_node.cli.command import CommandEntry, CommandGroup
+from strongroom_node.cli.commands.debug import POLLED_PATHS
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 from strongroom_node.cli.tree import COMMANDS
@@ -64,9 +64,9 @@ def test_each_alert_has_a_runbook_that_says_what_to_do():
 
 def commands(node=COMMANDS, before=()):
     for name, entry in node.items():
-        if isinstance(entry, Entry):
+        if isinstance(entry, CommandEntry):
             yield (*before, name)
-        elif isinstance(entry, Group):
+        elif isinstance(entry, CommandGroup):
             yield from commands(entry.children, (*before, name))
 
 
@@ -108,7 +108,7 @@ def test_who_is_on_call_may_do_what_the_runbooks_have_them_type():
         assert wanted <= set(acl.capabilities(path)), line
         tried += 1
     assert tried > 15
-    assert all("read" in acl.capabilities(path) for path in ASKED.values() if path != "sys/health")
+    assert all("read" in acl.capabilities(path) for path in POLLED_PATHS.values() if path != "sys/health")
 
 
 @pytest.mark.slow

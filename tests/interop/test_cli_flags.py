@@ -7,8 +7,8 @@ import pytest
 from support.conda import find_program
 from support.server import clean_environment
 
-from strongroom_node.cli.command import Group
-from strongroom_node.cli.lookup import load
+from strongroom_node.cli.command import CommandGroup
+from strongroom_node.cli.lookup import load_command
 from strongroom_node.cli.tree import COMMANDS
 
 pytestmark = pytest.mark.interop
@@ -30,10 +30,10 @@ FLAG = re.compile(r"^  -([\w-]+)(?:=<(.*)>)?\n((?:      .*\n)*)", re.MULTILINE)
 
 def list_commands(nodes=COMMANDS, words=()):
     for name, node in nodes.items():
-        if isinstance(node, Group):
+        if isinstance(node, CommandGroup):
             yield from list_commands(node.children, (*words, name))
         elif name not in NOT_IMPLEMENTED:
-            yield (*words, name), load(node)
+            yield (*words, name), load_command(node)
 
 
 def read_vault_flags(words, home) -> dict[str, bool]:
@@ -55,7 +55,7 @@ def read_vault_flags(words, home) -> dict[str, bool]:
 def test_every_flag_of_vault_is_declared_or_a_listed_exception(tmp_path):
     missing, placeholders, compared = [], set(), 0
     for words, command in list_commands():
-        ours = {name: flag for flag in command.all_flags() for name in (flag.name, *flag.aliases)}
+        ours = {name: flag for flag in command.list_flags() for name in (flag.name, *flag.aliases)}
         for name, takes_value in read_vault_flags(words, tmp_path).items():
             compared += 1
             if name not in ours or (ours[name].kind not in {"bool", "*bool"}) != takes_value:

@@ -2,7 +2,7 @@
 
 from importlib import metadata
 
-from strongroom_node.cli.version import version_line
+from strongroom_node.cli.version import format_version_line
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 
 
@@ -10,10 +10,10 @@ def test_the_server_and_the_cli_report_vault_1_21_community():
     version, _, build = PRODUCT_VERSION.partition("+")
     assert version == "1.21.0"
     assert "ent" not in build
-    assert version_line().startswith(f"Vault v{version} ")
+    assert format_version_line().startswith(f"Vault v{version} ")
 
 
 def test_the_server_and_the_cli_name_the_installed_build():
     installed = metadata.version("strongroom")
     assert f"1.21.0+strongroom.{installed.replace('+', '.')}" == PRODUCT_VERSION
-    assert version_line().endswith(f"(strongroom {installed})")
+    assert format_version_line().endswith(f"(strongroom {installed})")

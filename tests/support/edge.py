@@ -169,7 +169,7 @@ class Edge:
 
     def sweep(self):
         """What the listener does when every deadline has passed."""
-        self.listener.sweep(self.listener.loop.time() + 1e9)
+        self.listener.expire_connections(self.listener.loop.time() + 1e9)
 
 
 def listener_over(core=None, **settings):

@@ -3,7 +3,7 @@
 from contextlib import asynccontextmanager
 
 from strongroom_cluster.store import open_store
-from strongroom_node.assembly import make_core
+from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.development import make_development
 from strongroom_node.sdk.errors import RequestError
@@ -19,7 +19,7 @@ class Node:
     def __init__(self, folder=None, host=None, **config):
         self.time = START
         store = open_store(folder, clock=self.now)
-        self.core = make_core(
+        self.core = create_core(
             store, make_seal("shamir"), CoreConfig(dev_root_token="root", **config), self.now, host=host
         )
 

@@ -7,9 +7,9 @@ from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.mirror import MirrorLog
 from strongroom_node.core.parts import make_parts
 from strongroom_node.ha.wire import decode_request, encode_answer
-from strongroom_node.http.deferred_body import leave
-from strongroom_node.http.error_response import answer_to
-from strongroom_node.http.response import of_response
+from strongroom_node.http.deferred_body import defer_forwarded_body
+from strongroom_node.http.error_response import build_exception_response
+from strongroom_node.http.response import encode_response
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.workers import pipeline
@@ -88,7 +88,7 @@ class Onlooker:
 
     async def forward(self, _peer, _address, _header, payload, _seconds):
         """As the core process answers its workers."""
-        request = decode_request(payload, leave)
+        request = decode_request(payload, defer_forwarded_body)
         return encode_answer(await _answer(self._core.traffic, request))
 
 
@@ -101,6 +101,6 @@ async def answer_of(traffic, operation, path, data, token, address):
 
 async def _answer(traffic, request):
     try:
-        return of_response(request.id, await traffic.handle(request))
+        return encode_response(request.id, await traffic.handle(request))
     except Exception as error:  # as the listener does
-        return answer_to(error, request.id)
+        return build_exception_response(error, request.id)

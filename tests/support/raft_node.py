@@ -8,7 +8,7 @@ from pathlib import Path
 from support.server import free_port
 
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
-from strongroom_node.assembly import make_core
+from strongroom_node.assembly import create_core
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.core.cluster.raft import RaftSide
 from strongroom_node.core.config import CoreConfig
@@ -26,7 +26,7 @@ class RaftNode:
         settings = RaftSettings("n0", "127.0.0.1", int(address.rpartition(":")[2]), address)
         store = open_raft_store(folder, settings, on_failure=self.failures.append)
         config = {"api_addr": "http://127.0.0.1:1", "cluster_addr": f"https://{address}", **config}
-        self.core = make_core(
+        self.core = create_core(
             store,
             seal or make_seal("shamir"),
             CoreConfig(storage_type="raft", **config),

@@ -8,7 +8,7 @@ from urllib.parse import quote
 from support.acl_oracle import oracle_capabilities
 from support.node import running_node
 
-from strongroom_node.http.decode import read_path
+from strongroom_node.http.decode import split_target
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.template import IdentityContext
@@ -123,7 +123,7 @@ class World:
         self.core, self.things = core, things(core)
 
     def may(self, acl, operation, target):
-        path, _ = read_path(target)
+        path, _ = split_target(target)
         request = Request(operation, path.removeprefix("/v1/"), auth=TokenEntry(key="k"))
         route = self.core.pipeline._route(request)
         self.core.parts.rights.of = lambda _entry, _identity, **_: acl

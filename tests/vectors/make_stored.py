@@ -171,13 +171,13 @@ READS = (
 async def record():
     """Everything that was stored, by its path, and the answers."""
     from strongroom_cluster.store import open_store
-    from strongroom_node.assembly import make_core
+    from strongroom_node.assembly import create_core
     from strongroom_node.core.core import CoreConfig
     from strongroom_node.sdk.request import Operation, Request
     from strongroom_node.seals.registry import make_seal
     from strongroom_storage.errors import FrameInvalid
 
-    core = make_core(
+    core = create_core(
         open_store(None, clock=lambda: NOW), make_seal("shamir"), CoreConfig(dev_root_token="root"), lambda: NOW
     )
     await core.start()

@@ -23,11 +23,11 @@ _LINE: Final = re.compile(r"([0-9a-f]{64})  (\S+)")
 _SIZE_RECORD: Final = re.compile(rb"\d+ size=(\d{1,18})\n")
 
 
-class ArchiveBroken(Exception):
+class CorruptArchive(Exception):
     """The file is not a complete snapshot; the message gives the reason."""
 
 
-class Archive(NamedTuple):
+class SnapshotArchive(NamedTuple):
     """The description of a complete snapshot. `meta` is its `meta.json`."""
 
     meta: dict[str, Any]
@@ -39,8 +39,8 @@ def read_archive(
     file: BinaryIO,
     passed: Callable[[int], object] = lambda _count: None,
     take_state: Callable[[bytes], object] = lambda _chunk: None,
-) -> Archive:
-    """Read a snapshot to its end and verify its checksums. Raises ArchiveBroken.
+) -> SnapshotArchive:
+    """Read a snapshot to its end and verify its checksums. Raises CorruptArchive.
 
     `passed` receives the number of bytes read so far, and `take_state` each chunk of `state.bin`.
     """
@@ -52,7 +52,7 @@ def read_archive(
             while (header := _read_header(plain)) is not None:
                 name, size = header
                 if name in digests or name not in FILES or (name != _STATE and size > SMALL_BYTES_MAX):
-                    raise ArchiveBroken(f"it holds a file that does not belong there: {name[:64]!r}")
+                    raise CorruptArchive(f"it holds a file that does not belong there: {name[:64]!r}")
                 digest, content = hashlib.sha256(), bytearray()
                 for chunk in _read_content(plain, size):
                     digest.update(chunk)
@@ -69,7 +69,7 @@ def read_archive(
             while plain.read(CHUNK_BYTES):  # read to the end, so that gzip verifies its own checksum
                 pass
     except (EOFError, OSError, zlib.error) as error:
-        raise ArchiveBroken(f"it is cut short or damaged: {error}") from error
+        raise CorruptArchive(f"it is cut short or damaged: {error}") from error
     return _verify_archive(small, digests, state_bytes)
 
 
@@ -81,38 +81,38 @@ def read_meta(file: BinaryIO) -> dict[str, Any]:
             if header is None or header[0] != FILES[0] or header[1] > SMALL_BYTES_MAX:
                 return {}
             meta = json.loads(b"".join(_read_content(plain, header[1])))
-    except (ArchiveBroken, EOFError, OSError, zlib.error, ValueError, RecursionError):
+    except (CorruptArchive, EOFError, OSError, zlib.error, ValueError, RecursionError):
         return {}
     return {name.lower(): value for name, value in meta.items()} if isinstance(meta, dict) else {}
 
 
-def _verify_archive(small: dict[str, bytes], digests: dict[str, str], state_bytes: int) -> Archive:
+def _verify_archive(small: dict[str, bytes], digests: dict[str, str], state_bytes: int) -> SnapshotArchive:
     missing = [name for name in FILES[:3] if name not in digests]
     if missing:
-        raise ArchiveBroken(f"it lacks {', '.join(missing)}")
+        raise CorruptArchive(f"it lacks {', '.join(missing)}")
     lines = small["SHA256SUMS"].decode("ascii", "replace").splitlines()
     sums = {match[2]: match[1] for line in lines if (match := _LINE.fullmatch(line)) is not None}
     for name in ("meta.json", _STATE):
         if sums.get(name) != digests[name]:
-            raise ArchiveBroken(f"{name} does not match SHA256SUMS")
+            raise CorruptArchive(f"{name} does not match SHA256SUMS")
     try:
         meta = json.loads(small["meta.json"])
     except (ValueError, RecursionError) as error:
-        raise ArchiveBroken("meta.json cannot be read") from error
+        raise CorruptArchive("meta.json cannot be read") from error
     if not isinstance(meta, dict):
-        raise ArchiveBroken("meta.json cannot be read")
-    return Archive(meta, state_bytes, "SHA256SUMS.sealed" in digests)
+        raise CorruptArchive("meta.json cannot be read")
+    return SnapshotArchive(meta, state_bytes, "SHA256SUMS.sealed" in digests)
 
 
 def _read_header(plain: gzip.GzipFile) -> tuple[str, int] | None:
-    """Read the next file's name and size, or None at the end. Raises ArchiveBroken for an invalid entry."""
+    """Read the next file's name and size, or None at the end. Raises CorruptArchive for an invalid entry."""
     stated = None
     while True:
         block = _read_exactly(plain, BLOCK_BYTES)
         if not any(block):
             return None
         if _parse_octal(block[148:156]) != sum(block[:148]) + sum(block[156:]) + 8 * ord(" "):
-            raise ArchiveBroken("it is no tar")
+            raise CorruptArchive("it is no tar")
         kind, size = block[156:157], _parse_size(block[124:136])
         if kind in {b"x", b"g"} and size <= SMALL_BYTES_MAX:  # PAX header: Go writes sizes above 8 GiB here
             found = _SIZE_RECORD.search(b"".join(_read_content(plain, size)))
@@ -120,7 +120,7 @@ def _read_header(plain: gzip.GzipFile) -> tuple[str, int] | None:
         elif kind in {b"0", b"\x00"}:
             return block[:100].rstrip(b"\x00").decode("utf-8", "replace"), size if stated is None else stated
         else:
-            raise ArchiveBroken("it holds something else than files")
+            raise CorruptArchive("it holds something else than files")
 
 
 def _read_content(plain: gzip.GzipFile, size: int) -> Any:
@@ -129,7 +129,7 @@ def _read_content(plain: gzip.GzipFile, size: int) -> Any:
     while missing:
         chunk = plain.read(min(missing, CHUNK_BYTES))
         if not chunk:
-            raise ArchiveBroken("it is cut short")
+            raise CorruptArchive("it is cut short")
         missing -= len(chunk)
         yield chunk
     _read_exactly(plain, -size % BLOCK_BYTES)
@@ -138,7 +138,7 @@ def _read_content(plain: gzip.GzipFile, size: int) -> Any:
 def _read_exactly(plain: gzip.GzipFile, size: int) -> bytes:
     block = plain.read(size) if size else b""
     if len(block) != size:
-        raise ArchiveBroken("it is cut short")
+        raise CorruptArchive("it is cut short")
     return block
 
 
@@ -149,5 +149,5 @@ def _parse_size(field: bytes) -> int:
 def _parse_octal(field: bytes) -> int:
     digits = field.strip(b" \x00")
     if not re.fullmatch(rb"[0-7]+", digits):
-        raise ArchiveBroken("it is no tar")
+        raise CorruptArchive("it is no tar")
     return int(digits, 8)

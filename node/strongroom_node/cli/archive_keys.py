@@ -2,7 +2,7 @@
 
 from importlib import import_module
 
-from strongroom_node.cli.archive import ArchiveBroken
+from strongroom_node.cli.archive import CorruptArchive
 
 
 class KeyCounter:
@@ -17,12 +17,12 @@ class KeyCounter:
         self._reserved = import_module("strongroom_storage.entry").RESERVED
         self._parser = self._format.Parser()
 
-    def take(self, chunk: bytes) -> None:
-        """Count the records in the next chunk of the state. Raises ArchiveBroken."""
+    def count_chunk(self, chunk: bytes) -> None:
+        """Count the records in the next chunk of the state. Raises CorruptArchive."""
         try:
             records = self._parser.take(chunk)
         except self._format.SnapshotInvalid as error:
-            raise ArchiveBroken(f"-depth and -filter need an intact snapshot of this program: {error}") from error
+            raise CorruptArchive(f"-depth and -filter need an intact snapshot of this program: {error}") from error
         for key, record in records:
             name = key.decode("utf-8", "replace")
             if name.startswith(self._prefix) and not key.startswith(self._reserved):

@@ -26,7 +26,7 @@ class Command(NamedTuple):
     hands_on: bool = False
     """Whether everything after the first argument is passed to another program."""
 
-    def all_flags(self) -> tuple[Flag, ...]:
+    def list_flags(self) -> tuple[Flag, ...]:
         """List the client's flags, then the command's own.
 
         A command without a client accepts the client's flags too, as in Vault, because wrapper scripts pass the same
@@ -35,7 +35,7 @@ class Command(NamedTuple):
         http_flags = HTTP_FLAGS if self.has_client else (flag._replace(is_hidden=True) for flag in HTTP_FLAGS)
         return (*http_flags, *self.flags)
 
-    def expected(self) -> str:
+    def describe_argument_count(self) -> str:
         """Return the expected number of arguments, formatted for error messages."""
         if self.arguments_max == MANY:
             return f">{self.arguments_min}" if self.needs_data else str(self.arguments_min)
@@ -44,7 +44,7 @@ class Command(NamedTuple):
         return f"{self.arguments_min}-{self.arguments_max}"
 
 
-class Entry(NamedTuple):
+class CommandEntry(NamedTuple):
     """A leaf of the command tree: the location of its Command, and a one-line summary."""
 
     module: str
@@ -54,9 +54,9 @@ class Entry(NamedTuple):
     is_hidden: bool = False
 
 
-class Group(NamedTuple):
+class CommandGroup(NamedTuple):
     """A command that only groups subcommands."""
 
     summary: str
     help: str
-    children: "dict[str, Entry | Group]"
+    children: "dict[str, CommandEntry | CommandGroup]"

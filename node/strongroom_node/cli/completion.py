@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_client.files import write_atomically
-from strongroom_node.cli.command import Entry, Group
+from strongroom_node.cli.command import CommandEntry, CommandGroup
 from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, UsageFailed
 from strongroom_node.cli.flags import Flag, parse_flags
-from strongroom_node.cli.lookup import find, load
-from strongroom_node.cli.path_completion import QUICKLY, complete_file, complete_path
+from strongroom_node.cli.lookup import find_command, load_command
+from strongroom_node.cli.path_completion import COMPLETION_SETTINGS, complete_file, complete_path
 from strongroom_node.cli.streams import Streams
-from strongroom_node.cli.tree import COMMANDS, Node
+from strongroom_node.cli.tree import COMMANDS, CommandNode
 
 
 def print_candidates(words: Sequence[str], environment: Mapping[str, str], streams: Streams) -> int:
@@ -32,8 +32,8 @@ def print_candidates(words: Sequence[str], environment: Mapping[str, str], strea
         line = line.encode()[: int(point)].decode("utf-8", "ignore")
     last = "" if line[-1:].isspace() else (line.split() or [""])[-1]
     own = words[1] if len(words) == 3 and last.endswith(words[1]) else last
-    for candidate in candidates(line) or _complete_paths(line, environment, streams):
-        streams.line(candidate.removeprefix(last[: len(last) - len(own)]))
+    for candidate in list_candidates(line) or _complete_paths(line, environment, streams):
+        streams.print_line(candidate.removeprefix(last[: len(last) - len(own)]))
     return OK
 
 
@@ -43,26 +43,26 @@ def _split_line(line: str) -> tuple[list[str], str]:
     return words, "" if not words or line[-1:].isspace() else words.pop()
 
 
-def candidates(line: str) -> list[str]:
+def list_candidates(line: str) -> list[str]:
     """Return the subcommands, flags or flag values that can complete the line."""
     words, last = _split_line(line)
-    found = find([word for word in words if not word.startswith("-")])
+    found = find_command([word for word in words if not word.startswith("-")])
     if not words or found.node is None:
         return _filter_by_prefix(_list_visible_names(COMMANDS), last) if not words else []
-    if isinstance(found.node, Group):
+    if isinstance(found.node, CommandGroup):
         return _filter_by_prefix(_list_visible_names(found.node.children), last)
-    return _complete_flags(load(found.node).all_flags(), words[-1], last)
+    return _complete_flags(load_command(found.node).list_flags(), words[-1], last)
 
 
 def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[str]:
     """Return the server paths or file names that can complete the line."""
     words, last = _split_line(line)
-    found = find(words)
-    if not isinstance(found.node, Entry) or last.startswith("-"):
+    found = find_command(words)
+    if not isinstance(found.node, CommandEntry) or last.startswith("-"):
         return []
-    command, settings = load(found.node), {**environment, **QUICKLY}
+    command, settings = load_command(found.node), {**environment, **COMPLETION_SETTINGS}
     try:
-        parsed = parse_flags(command.all_flags(), found.rest, settings)
+        parsed = parse_flags(command.list_flags(), found.rest, settings)
     except UsageFailed:  # the preceding flag still lacks its value
         return []
     if command.completes == "files":
@@ -86,22 +86,22 @@ def _complete_flags(flags: tuple[Flag, ...], previous: str, last: str) -> list[s
     )
 
 
-def _list_visible_names(nodes: Mapping[str, Node]) -> list[str]:
-    return [name for name, node in nodes.items() if not (isinstance(node, Entry) and node.is_hidden)]
+def _list_visible_names(nodes: Mapping[str, CommandNode]) -> list[str]:
+    return [name for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)]
 
 
 def _filter_by_prefix(names: list[str], begun: str) -> list[str]:
     return sorted(name for name in names if name.startswith(begun))
 
 
-_MARK: Final = "# strongroom completion"
+_HOOK_MARKER: Final = "# strongroom completion"
 
 
-def install(is_removal: bool, program: str, environment: Mapping[str, str], streams: Streams) -> int:
+def install_hooks(is_removal: bool, program: str, environment: Mapping[str, str], streams: Streams) -> int:
     """Add the completion hook to each existing shell startup file, or remove it."""
     home = Path(environment.get("HOME", ""))
     if not environment.get("HOME"):
-        streams.note("Error: HOME is not set")
+        streams.print_stderr("Error: HOME is not set")
         return USAGE_ERROR
     path = str(Path(sys.argv[0]).resolve())
     asks = f"-C {shlex.quote(path)} {program}"
@@ -116,19 +116,19 @@ def install(is_removal: bool, program: str, environment: Mapping[str, str], stre
             _edit_fish(home / ".config" / "fish", path, program, is_removal),
         ]
     except OSError as error:
-        streams.note(f"Error: {error.filename or home}: {(error.strerror or '').lower()}")
+        streams.print_stderr(f"Error: {error.filename or home}: {(error.strerror or '').lower()}")
         return USAGE_ERROR
     if any(done):
         return OK
     if any((home / name).exists() for name in (".bashrc", ".zshrc", ".config/fish")):
-        streams.note("Nothing was changed: the shells' start files are as they should be.")
+        streams.print_stderr("Nothing was changed: the shells' start files are as they should be.")
         return OK
-    streams.note(f"Error: {home} has no .bashrc, .zshrc or .config/fish to put completion into; make one first")
+    streams.print_stderr(f"Error: {home} has no .bashrc, .zshrc or .config/fish to put completion into; make one first")
     return USAGE_ERROR
 
 
 def _edit_startup_file(path: Path, line: str, is_removal: bool) -> bool:
-    marked = f"{line} {_MARK}"
+    marked = f"{line} {_HOOK_MARKER}"
     try:
         text = path.read_bytes().decode("utf-8", "surrogateescape")
     except FileNotFoundError:
@@ -153,5 +153,5 @@ def _edit_fish(folder: Path, path: str, program: str, is_removal: bool) -> bool:
         return False
     file.parent.mkdir(exist_ok=True)
     asks = f"(env COMP_LINE=(commandline -cp) {shlex.quote(path)})"
-    file.write_text(f"complete -c {program} -f -a '{asks}' {_MARK}\n", encoding="utf-8")
+    file.write_text(f"complete -c {program} -f -a '{asks}' {_HOOK_MARKER}\n", encoding="utf-8")
     return True

@@ -10,9 +10,9 @@ from strongroom_client.response import Response
 from strongroom_client.sync_client import DryRun, SyncClient
 from strongroom_node.cli.errors import SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flags
-from strongroom_node.cli.http_flags import client_settings
+from strongroom_node.cli.http_flags import build_client_settings
 from strongroom_node.cli.streams import Streams
-from strongroom_node.cli.token_helper import TokenHelper, token_helper
+from strongroom_node.cli.token_helper import TokenHelper, load_token_helper
 
 PROGRAM: Final = "strongroom"
 """The program's name, unless it was started as `vault` or `bao`."""
@@ -30,22 +30,22 @@ class Context(NamedTuple):
     @property
     def format(self) -> str:
         """Return the output format, which is "table" for commands without the flag."""
-        return self.flags.text("format").lower() if self.flags.has("format") else "table"
+        return self.flags.get_string("format").lower() if self.flags.is_declared("format") else "table"
 
-    def helper(self) -> TokenHelper:
+    def load_token_helper(self) -> TokenHelper:
         """Return the user's token helper."""
-        return token_helper(self.environment)
+        return load_token_helper(self.environment)
 
-    def token(self) -> str:
+    def resolve_token(self) -> str:
         """Return the token from the environment, or else from the token helper."""
-        return variable(self.environment, "TOKEN") or self.helper().get()
+        return variable(self.environment, "TOKEN") or self.load_token_helper().get()
 
-    def client(self, *, has_token: bool = True) -> SyncClient:
+    def create_client(self, *, has_token: bool = True) -> SyncClient:
         """Create a client with this command's settings. Raises CommandFailed."""
         try:
-            settings = client_settings(self.flags, self.environment)
-            token = self.token() if has_token else ""
-            is_dry = self.flags.on("output-curl-string") or self.flags.on("output-policy")
+            settings = build_client_settings(self.flags, self.environment)
+            token = self.resolve_token() if has_token else ""
+            is_dry = self.flags.get_bool("output-curl-string") or self.flags.get_bool("output-policy")
             return SyncClient(settings, token, is_dry=is_dry)
         except ClientError as error:
             raise CommandFailed(str(error), SERVER_ERROR) from error
@@ -60,7 +60,7 @@ class Context(NamedTuple):
         **options: bool,
     ) -> Response:
         """Send one request; a failure becomes "<doing>: <error>" with exit code 2."""
-        client = self.client()
+        client = self.create_client()
         return self.attempt(doing, lambda: client.call(method, path, body, query, **options))
 
     def attempt(self, doing: str, action: Callable[[], Response]) -> Response:

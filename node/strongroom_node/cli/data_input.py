@@ -9,8 +9,8 @@ from strongroom_client.json_text import read_json
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.streams import STDIN, Streams, read_file
 
-_REFUSED: Final = "Failed to parse K=V data"
-_KEPT: Final = 'WARNING! The value of "{key}" {what}, which is kept as part of it. To leave it out: {instead}'
+_PARSE_ERROR: Final = "Failed to parse K=V data"
+_VALUE_WARNING: Final = 'WARNING! The value of "{key}" {what}, which is kept as part of it. To leave it out: {instead}'
 _EMPTY: Final = 'WARNING! The value of "{key}" is blank, because {source} has {state}. This may clear a setting.'
 _SSH_KEY: Final = re.compile(r"(ssh|ecdsa|sk)-\S+ AAAA")
 _BASE64: Final = "{reason}. Save text as UTF-8; send other data as base64: base64 -w0 {file} | strongroom ... {key}=-"
@@ -30,7 +30,7 @@ def parse_data(arguments: Sequence[str], streams: Streams) -> dict[str, Any]:
                 raise ValueError("standard input can be read once only")  # noqa: TRY301  -- reported like the rest
             _add_argument(data, argument, streams)
         except ValueError as error:
-            raise UsageFailed(f'{_REFUSED}: invalid key/value pair "{argument}": {error}') from error
+            raise UsageFailed(f'{_PARSE_ERROR}: invalid key/value pair "{argument}": {error}') from error
     return data
 
 
@@ -39,7 +39,7 @@ def parse_strings(arguments: Sequence[str], streams: Streams) -> dict[str, str]:
     data = parse_data(arguments, streams)
     for key, value in data.items():
         if not isinstance(value, str):
-            raise UsageFailed(f'{_REFUSED}: the value of "{key}" is not a string')
+            raise UsageFailed(f'{_PARSE_ERROR}: the value of "{key}" is not a string')
     return data
 
 
@@ -81,18 +81,20 @@ def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -
     except ValueError as error:
         raise ValueError(_BASE64.format(reason=error, file=path or "FILE", key=key)) from error
     if not value.strip():
-        streams.note(_EMPTY.format(source=path or STDIN, state="only white space" if value else "no content", key=key))
+        streams.print_stderr(
+            _EMPTY.format(source=path or STDIN, state="only white space" if value else "no content", key=key)
+        )
         return value
     if value.startswith("\ufeff"):
         instead = "save the text without it."
-        streams.note(_KEPT.format(key=key, what="begins with a byte-order mark", instead=instead))
+        streams.print_stderr(_VALUE_WARNING.format(key=key, what="begins with a byte-order mark", instead=instead))
     if "\x00" in value:
         instead = "save text as UTF-8; send other data as base64."
-        streams.note(_KEPT.format(key=key, what="has zero bytes, as no text has", instead=instead))
+        streams.print_stderr(_VALUE_WARNING.format(key=key, what="has zero bytes, as no text has", instead=instead))
     # A trailing newline is normal for multiline values, such as PEM and policies, and for OpenSSH public keys.
     if value.endswith("\n") and value.count("\n") == 1 and not _SSH_KEY.match(value):
         instead = f"tr -d '\\r\\n' < {path or 'FILE'} | strongroom ... {key}=-"
-        streams.note(_KEPT.format(key=key, what="ends with a newline", instead=instead))
+        streams.print_stderr(_VALUE_WARNING.format(key=key, what="ends with a newline", instead=instead))
     return value
 
 

@@ -30,14 +30,14 @@ VERIFY_SECONDS_MAX: Final = 30.0
 NO_RESPONSE: Final = "no response"
 
 
-class Sample(NamedTuple):
+class RequestSample(NamedTuple):
     """One finished request: its completion time, and its status code or NO_RESPONSE if it failed."""
 
     end_time: float
     failure: str = ""
 
 
-class Figures(NamedTuple):
+class OperationStats(NamedTuple):
     """The result for one operation. `failures` counts failed requests by cause."""
 
     requests: int
@@ -45,27 +45,27 @@ class Figures(NamedTuple):
     longest_gap_seconds: float
 
 
-class Verification(NamedTuple):
+class WriteVerification(NamedTuple):
     """The keys of acknowledged writes that are missing or wrong, and those that could not be read at all."""
 
     lost: list[str]
     unverified: list[str]
 
 
-def summarize(samples: Sequence[Sample], start_time: float, end_time: float) -> Figures:
+def summarize_samples(samples: Sequence[RequestSample], start_time: float, end_time: float) -> OperationStats:
     """Count the requests, and find the longest time without a success, including the start and the end."""
     successes = sorted(sample.end_time for sample in samples if not sample.failure and sample.end_time <= end_time)
     gap = max(later - earlier for earlier, later in itertools.pairwise([start_time, *successes, end_time]))
     failures = Counter(sample.failure for sample in samples if sample.failure)
-    return Figures(len(samples), dict(sorted(failures.items())), round(gap, 3))
+    return OperationStats(len(samples), dict(sorted(failures.items())), round(gap, 3))
 
 
-class Load:
+class LoadGenerator:
     """A load generator that writes new keys and reads the latest acknowledged one. It uses its clients round-robin."""
 
     def __init__(self, clients: Sequence[SyncClient], mount: str) -> None:
-        self.reads: list[Sample] = []
-        self.writes: list[Sample] = []
+        self.reads: list[RequestSample] = []
+        self.writes: list[RequestSample] = []
         self.acknowledged: list[tuple[str, str]] = []
         self.stale_reads: list[str] = []
         self.start_time = self.end_time = 0.0
@@ -93,10 +93,10 @@ class Load:
             for samples in (self.reads, self.writes)
         )
 
-    def verify(self, show_progress: Callable[[int, int], None]) -> Verification:
+    def verify(self, show_progress: Callable[[int, int], None]) -> WriteVerification:
         """Read every acknowledged write back. `show_progress` receives the finished and the total count."""
         deadline = time.monotonic() + VERIFY_SECONDS_MAX
-        result = Verification([], [])
+        result = WriteVerification([], [])
         with ThreadPoolExecutor(VERIFY_THREADS) as pool:
             values = pool.map(lambda write: self._read_with_retries(write[0], deadline), self.acknowledged)
             for count, ((key, expected), value) in enumerate(zip(self.acknowledged, values, strict=True), 1):
@@ -147,10 +147,10 @@ class Load:
 
 
 @contextmanager
-def _record_sample(samples: list[Sample]) -> Iterator[None]:
+def _record_sample(samples: list[RequestSample]) -> Iterator[None]:
     failure = ""
     try:
         yield
     except ClientError as error:
         failure = str(error.status) if isinstance(error, APIError) else NO_RESPONSE
-    samples.append(Sample(time.monotonic(), failure))
+    samples.append(RequestSample(time.monotonic(), failure))

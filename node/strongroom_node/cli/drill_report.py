@@ -1,16 +1,22 @@
 """Evaluation and formatting of a failover drill's measurements. No I/O."""
 
 from strongroom_client.response import Body
-from strongroom_node.cli.drill_load import NO_RESPONSE, Figures, Load, Verification, summarize
+from strongroom_node.cli.drill_load import (
+    NO_RESPONSE,
+    LoadGenerator,
+    OperationStats,
+    WriteVerification,
+    summarize_samples,
+)
 
 KEYS_SHOWN_MAX = 3
 
 
-def build_report(drill: Body, load: Load, verification: Verification, max_gap_seconds: float) -> Body:
+def build_report(drill: Body, load: LoadGenerator, verification: WriteVerification, max_gap_seconds: float) -> Body:
     """Build the result that `-format=json` prints. `drill` is the server's description of the drill."""
     figures = {
-        "reads": summarize(load.reads, load.start_time, load.end_time),
-        "writes": summarize(load.writes, load.start_time, load.end_time),
+        "reads": summarize_samples(load.reads, load.start_time, load.end_time),
+        "writes": summarize_samples(load.writes, load.start_time, load.end_time),
     }
     problems = []
     if drill["state"] == "aborted":
@@ -46,7 +52,7 @@ def build_report(drill: Body, load: Load, verification: Verification, max_gap_se
 
 def format_report(report: Body) -> str:
     """Format a report as human-readable text."""
-    lines = [f"{name:<8}{_format_figures(Figures(**report[name]))}" for name in ("reads", "writes")]
+    lines = [f"{name:<8}{_format_figures(OperationStats(**report[name]))}" for name in ("reads", "writes")]
     if report["successor"] not in {"", report["node"]}:
         lines.append(f"leader  {report['successor']} took over from {report['node']}")
     elif report["state"] == "completed":
@@ -61,7 +67,7 @@ def format_report(report: Body) -> str:
     return "\n".join([*lines, *(f"Failed: {problem}." for problem in report["problems"])])
 
 
-def _format_figures(figures: Figures) -> str:
+def _format_figures(figures: OperationStats) -> str:
     failures = ", ".join(
         f"{count} got {cause}" if cause == NO_RESPONSE else f"{count} failed with {cause}"
         for cause, count in figures.failures.items()

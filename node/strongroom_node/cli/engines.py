@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_client.response import Body
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
-from strongroom_node.cli.lookup import similar
+from strongroom_node.cli.lookup import find_similar_names
 
 VERSIONED: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys", "config")
 """The path prefixes of KV version 2. Secrets are stored under the first two."""
@@ -16,12 +16,12 @@ CAPABILITIES: Final = "create, read, update, patch, delete, list, scan, sudo, su
 """The capabilities that a policy can grant on a path. A test compares them with the server's."""
 
 
-def visible_engines(context: Context, doing: str) -> dict[str, Body]:
+def list_visible_engines(context: Context, doing: str) -> dict[str, Body]:
     """Return the visible secrets engines by mount path, with a trailing slash, or none on an error response.
 
     Raises CommandFailed if the server is unreachable.
     """
-    if context.client().is_dry:
+    if context.create_client().is_dry:
         return {}
     try:
         data = context.call(doing, "GET", "sys/internal/ui/mounts", is_wrapped=False).data()
@@ -34,18 +34,18 @@ def visible_engines(context: Context, doing: str) -> dict[str, Body]:
     return {path: mount for path, mount in mounts.items() if isinstance(mount, dict)}
 
 
-def mount_of(path: str, mounts: Mapping[str, Body]) -> str:
+def find_mount(path: str, mounts: Mapping[str, Body]) -> str:
     """Return the mount that contains a path, or an empty string if there is none."""
     return max((mount for mount in mounts if f"{path}/".startswith(mount)), key=len, default="")
 
 
-def what_was_meant(path: str, mounts: Mapping[str, Body]) -> str:
+def suggest_mount(path: str, mounts: Mapping[str, Body]) -> str:
     """Return a hint if no engine is mounted at a path; an empty string if one is, or if the mounts are unknown."""
-    if not mounts or mount_of(path, mounts):
+    if not mounts or find_mount(path, mounts):
         return ""
     first, _, rest = path.partition("/")
     stores = [mount for mount, about in mounts.items() if about.get("type") in ("kv", "generic")]
-    near = similar(f"{first}/", stores)
+    near = find_similar_names(f"{first}/", stores)
     meant = f"{near[0]}{rest}" if near else f"{stores[0]}{path}" if len(stores) == 1 else ""
     reason = f"No engine that this token may use is mounted at {first}/."
     if meant:
@@ -53,7 +53,7 @@ def what_was_meant(path: str, mounts: Mapping[str, Body]) -> str:
     return f"{reason} K/V engines are at {', '.join(stores)}." if stores else reason
 
 
-def misplaced_paths(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
+def find_misplaced_policy_paths(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
     """Yield a warning for each policy path under a KV version 2 mount that lacks a prefix such as `data/`."""
     from strongroom_node.hcl import HCLError, blocks, parse
 
@@ -62,7 +62,7 @@ def misplaced_paths(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
     except HCLError:
         return  # the server reports the syntax error
     for path in paths:
-        mount = mount_of(path, mounts)
+        mount = find_mount(path, mounts)
         options = mounts[mount].get("options") if mount else None
         key = path[len(mount) :]
         if isinstance(options, dict) and str(options.get("version")) == "2" and not _can_match_kv_v2(key):

@@ -20,7 +20,7 @@ class CommandFailed(Exception):
         return int(getattr(self.__cause__, "status", 0))
 
     @property
-    def found_nothing(self) -> bool:
+    def is_not_found(self) -> bool:
         """Return whether the cause is a 404 without an error message, which means that nothing exists at the path."""
         return self.status == 404 and not any(getattr(self.__cause__, "errors", ()))
 

@@ -60,11 +60,11 @@ class Flags:
         """Omit the values, some of which are secret."""
         return f"<flags {sorted(self._given)}>"
 
-    def given(self, name: str) -> bool:
+    def is_provided(self, name: str) -> bool:
         """Return whether the flag appeared on the command line."""
         return name in self._given
 
-    def has(self, name: str) -> bool:
+    def is_declared(self, name: str) -> bool:
         """Return whether the command declares the flag."""
         return name in self._values
 
@@ -72,28 +72,28 @@ class Flags:
         """Check whether the command line gave the flag a value other than empty, zero or false."""
         return name in self._given and bool(self._values[name])
 
-    def text(self, name: str) -> str:
+    def get_string(self, name: str) -> str:
         """Return the value of a string flag."""
         return str(self._values[name])
 
-    def on(self, name: str) -> bool:
+    def get_bool(self, name: str) -> bool:
         """Return the value of a boolean flag."""
         return bool(self._values[name])
 
-    def number(self, name: str) -> int:
+    def get_int(self, name: str) -> int:
         """Return the value of an integer flag, or of a duration flag in nanoseconds."""
         return int(self._values[name])
 
-    def many(self, name: str) -> list[str]:
+    def get_list(self, name: str) -> list[str]:
         """Return all values of a repeatable flag."""
         return list(self._values[name])
 
-    def pairs(self, name: str) -> dict[str, str]:
+    def get_pairs(self, name: str) -> dict[str, str]:
         """Return the key=value pairs of a repeatable flag."""
         return dict(self._values[name])
 
 
-class Parsed(NamedTuple):
+class ParsedArguments(NamedTuple):
     """Flags, positional arguments, and the words that look like flags but were treated as arguments."""
 
     flags: Flags
@@ -103,7 +103,7 @@ class Parsed(NamedTuple):
 
 def parse_flags(
     declared: Sequence[Flag], words: Sequence[str], environment: Mapping[str, str], *, hands_on: bool = False
-) -> Parsed:
+) -> ParsedArguments:
     """Split words into flags and arguments. Raises UsageFailed with Go's wording.
 
     A known flag is recognized anywhere before `--`. An unknown flag is an error before the first argument. After it, it
@@ -145,7 +145,7 @@ def parse_flags(
             position += 1
         _set_value(values, flag, name, text, is_first=flag.name not in given)
         given.add(flag.name)
-    return Parsed(Flags(values, frozenset(given)), arguments, unparsed)
+    return ParsedArguments(Flags(values, frozenset(given)), arguments, unparsed)
 
 
 def _describe_unknown_flag(word: str, name: str) -> str:

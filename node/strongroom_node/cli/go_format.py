@@ -10,7 +10,7 @@ _DURATION_ENDS = ("_period", "_ttl", "_duration", "_lease_max", "_ttl_max")
 _WHOLE = re.compile(r"-?[0-9]{1,18}")
 
 
-def plain(value: Any) -> str:
+def format_go_value(value: Any) -> str:
     """Format a value for a table cell: `map[a:1 b:[x y]]`, `<nil>`, `true`."""
     match value:
         case None:
@@ -18,21 +18,21 @@ def plain(value: Any) -> str:
         case bool():
             return "true" if value else "false"
         case dict():
-            return "map[" + " ".join(f"{key}:{plain(value[key])}" for key in sorted(value)) + "]"
+            return "map[" + " ".join(f"{key}:{format_go_value(value[key])}" for key in sorted(value)) + "]"
         case list():
-            return "[" + " ".join(plain(item) for item in value) + "]"
+            return "[" + " ".join(format_go_value(item) for item in value) + "]"
         case _:
             return str(value)
 
 
-def quoted_list(values: Any) -> str:
+def format_quoted_list(values: Any) -> str:
     """Format a list of strings as `["default" "dev"]`."""
     if not isinstance(values, list):
         return "[]"
-    return "[" + " ".join(quoted(str(value)) for value in values) + "]"
+    return "[" + " ".join(quote_string(str(value)) for value in values) + "]"
 
 
-def quoted(text: str) -> str:
+def quote_string(text: str) -> str:
     """Put a string in double quotes, escaping quotes and backslashes like Go."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
@@ -42,14 +42,14 @@ def is_duration_name(name: str) -> bool:
     return name in _DURATION_NAMES or name.endswith(_DURATION_ENDS)
 
 
-def human_seconds(value: Any) -> str:
-    """Format seconds as "768h", "1h" or "0s". A value that is not an integer is formatted by `plain`."""
+def format_seconds(value: Any) -> str:
+    """Format seconds as "768h", "1h" or "0s". A value that is not an integer is formatted by `format_go_value`."""
     if isinstance(value, bool) or not isinstance(value, int):
-        return plain(value)
+        return format_go_value(value)
     return humanize(value * SECOND)
 
 
-def wrap(text: str, indent: int, width: int = 78) -> str:
+def wrap_text(text: str, indent: int, width: int = 78) -> str:
     """Wrap text into indented lines of at most `width` characters, preserving its newlines."""
     lines: list[str] = []
     for paragraph in text.split("\n"):

@@ -11,7 +11,7 @@ from strongroom_client.json_text import write_json
 from strongroom_node.hcl import HCLError, Limits, ListValue, Literal, Value, parse, to_plain
 from strongroom_node.hcl.lexer import Lexer
 
-_MARK: Final = "\ufeff"
+_BOM: Final = "\ufeff"
 _BETWEEN: Final = re.compile(r"(?P<newline>\n)|(?P<comment>#[^\n]*|//[^\n]*|/\*.*?\*/)", re.DOTALL)
 
 
@@ -25,7 +25,7 @@ def format_hcl(source: str) -> str:
         tree = parse(source)
         if tree.is_json:
             return "\n".join(_format_json(tree)) + "\n"
-        lines = _Printer(list(_scan_tokens(source.removeprefix(_MARK)))).body(0)
+        lines = _Printer(list(_scan_tokens(source.removeprefix(_BOM)))).format_body(0)
         made = "\n".join(lines).strip("\n") + "\n" if lines else ""
         is_same = to_plain(parse(made)) == to_plain(tree)
     except HCLError as error:
@@ -93,39 +93,39 @@ class _Lines:
         self._needs_gap = False
         self._follows_comment = False
 
-    def attribute(self, item: _Attribute) -> None:
+    def add_attribute(self, item: _Attribute) -> None:
         """Add a one-line attribute."""
         if self._needs_gap:
-            self.gap()
+            self.add_blank_line()
         self._follows_comment = False
         self._pending.append(item)
 
-    def comment(self, text: str) -> None:
+    def add_comment(self, text: str) -> None:
         """Add a comment on its own lines."""
         self._flush_attributes()
         if self._needs_gap:
-            self.gap()
+            self.add_blank_line()
         first, *rest = text.split("\n")
         self._lines += [f"{self._indent}{first.strip()}", *(line.rstrip() for line in rest)]
         self._follows_comment = True
 
-    def block(self, lines: list[str]) -> None:
+    def add_block(self, lines: list[str]) -> None:
         """Add a multiline item, set off by blank lines except from a comment directly above it."""
         self._flush_attributes()
         if not self._follows_comment:
-            self.gap()
+            self.add_blank_line()
         self._lines += lines
         self._follows_comment = False
         self._needs_gap = True
 
-    def gap(self) -> None:
+    def add_blank_line(self) -> None:
         """Add a blank line, unless there already is one."""
         self._flush_attributes()
         if self._lines and self._lines[-1]:
             self._lines.append("")
         self._needs_gap = self._follows_comment = False
 
-    def finished(self) -> list[str]:
+    def finish(self) -> list[str]:
         """Return all lines, without trailing blank ones."""
         self._flush_attributes()
         while self._lines and not self._lines[-1]:
@@ -147,39 +147,39 @@ class _Printer:
         self._displaced: list[str] = []
         """Comments that cannot stay in their position; they move above their item."""
 
-    def body(self, depth: int) -> list[str]:
+    def format_body(self, depth: int) -> list[str]:
         """Format the items up to a closing brace or the end of the input."""
         lines = _Lines("  " * depth)
         while (token := self._peek_token()).text not in {"}", ""}:
             newlines = self._skip_newlines()
             if newlines:
                 if newlines > 1:
-                    lines.gap()
+                    lines.add_blank_line()
             elif token.kind == "comment":
                 self._position += 1
-                lines.comment(token.text)
+                lines.add_comment(token.text)
             else:
                 before, self._displaced = self._displaced, []
                 item = self._format_item(depth)
                 for comment in self._displaced:
-                    lines.comment(comment)
+                    lines.add_comment(comment)
                 self._displaced = before
                 if isinstance(item, _Attribute):
-                    lines.attribute(item)
+                    lines.add_attribute(item)
                 else:
-                    lines.block(item)
-        return lines.finished()
+                    lines.add_block(item)
+        return lines.finish()
 
     def _format_item(self, depth: int) -> _Attribute | list[str]:
         keys: list[str] = []
-        while (text := self._next()) not in {"{", "="}:
+        while (text := self._next_token()) not in {"{", "="}:
             keys.append(text)
         key = " ".join(keys)
         if text == "{":
             first, *rest = self._format_block(depth)
             self._skip_comma()
             return [f"{'  ' * depth}{key} {first}", *rest]
-        value = self._value(self._next(), depth)
+        value = self._format_value(self._next_token(), depth)
         self._skip_comma()
         comment = "" if value[0].startswith("<<") else self._take_trailing_comment()
         if len(value) == 1:
@@ -188,16 +188,16 @@ class _Printer:
 
     def _format_block(self, depth: int) -> list[str]:
         """Format a block whose opening brace has been consumed. The first line is not indented."""
-        inner = self.body(depth + 1)
+        inner = self.format_body(depth + 1)
         self._position += 1
         return ["{", *inner, "  " * depth + "}"] if inner else ["{}"]
 
-    def _value(self, text: str, depth: int) -> list[str]:
+    def _format_value(self, text: str, depth: int) -> list[str]:
         if text == "[":
-            return self._list(depth)
+            return self._format_list(depth)
         return self._format_block(depth) if text == "{" else text.split("\n")
 
-    def _list(self, depth: int) -> list[str]:
+    def _format_list(self, depth: int) -> list[str]:
         """Format a list on one line if it was written on one, otherwise with one item per line."""
         items: list[list[str]] = []
         is_long = False
@@ -211,7 +211,7 @@ class _Printer:
                 items.append([token.text])
                 is_long = True
             elif token.text != ",":
-                value = self._value(token.text, depth + 1)
+                value = self._format_value(token.text, depth + 1)
                 is_long |= len(value) > 1
                 # A heredoc's last line may contain only its marker.
                 is_heredoc = token.text.startswith("<<")
@@ -225,7 +225,7 @@ class _Printer:
     def _peek_token(self) -> _Token:
         return self._tokens[self._position]
 
-    def _next(self) -> str:
+    def _next_token(self) -> str:
         """Return the next significant token. Skipped comments move above the item."""
         while True:
             token = self._peek_token()

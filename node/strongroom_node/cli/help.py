@@ -2,17 +2,17 @@
 
 from collections.abc import Mapping, Sequence
 
-from strongroom_node.cli.command import Command, Entry, Group
+from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
 from strongroom_node.cli.flags import Flag
-from strongroom_node.cli.go_format import wrap
-from strongroom_node.cli.tree import COMMANDS, Node
+from strongroom_node.cli.go_format import wrap_text
+from strongroom_node.cli.tree import COMMANDS, CommandNode
 
 _PLACEHOLDER_PREFIXES = {"": "", "ignored": "Has no effect. ", "unsupported": "Not supported. "}
 
 
-def overview(program: str) -> str:
+def format_overview(program: str) -> str:
     """Return the top-level help."""
-    common = {name: node for name, node in COMMANDS.items() if isinstance(node, Entry) and node.is_common}
+    common = {name: node for name, node in COMMANDS.items() if isinstance(node, CommandEntry) and node.is_common}
     other = {name: node for name, node in COMMANDS.items() if name not in common}
     return "\n".join(
         (
@@ -25,19 +25,19 @@ def overview(program: str) -> str:
     )
 
 
-def group_help(program: str, name: str, group: Group) -> str:
+def format_group_help(program: str, name: str, group: CommandGroup) -> str:
     """Return the help of a command group."""
     return "\n".join(
         (
             f"Usage: {program} {name} <subcommand> [options] [args]\n",
-            wrap(group.help, 2),
+            wrap_text(group.help, 2),
             "\nSubcommands:",
             _format_listing(group.children),
         ),
     )
 
 
-def command_help(program: str, name: str, command: Command, flags: Sequence[Flag]) -> str:
+def format_command_help(program: str, name: str, command: Command, flags: Sequence[Flag]) -> str:
     """Return the help of a command, with its flags grouped by section."""
     lines = [f"Usage: {program} {name} {command.usage}".rstrip(), ""]
     lines += [f"  {line}" if line else "" for line in command.help.replace("vault ", f"{program} ").split("\n")]
@@ -48,12 +48,12 @@ def command_help(program: str, name: str, command: Command, flags: Sequence[Flag
     for section, members in sections.items():
         lines += ["", f"{section}:"]
         for flag in sorted(members):
-            lines += ["", f"  -{flag.name}{_format_value_hint(flag)}", wrap(_format_flag_help(flag), 6)]
+            lines += ["", f"  -{flag.name}{_format_value_hint(flag)}", wrap_text(_format_flag_help(flag), 6)]
     return "\n".join(lines)
 
 
-def _format_listing(nodes: Mapping[str, Node]) -> str:
-    shown = {name: node for name, node in nodes.items() if not (isinstance(node, Entry) and node.is_hidden)}
+def _format_listing(nodes: Mapping[str, CommandNode]) -> str:
+    shown = {name: node for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)}
     width = max(len(name) for name in shown)
     return "\n".join(f"    {name.ljust(width)}    {node.summary}" for name, node in shown.items())
 

@@ -52,20 +52,20 @@ _TEXTS: Final = {
 }
 
 
-def client_settings(flags: Flags, environment: Mapping[str, str]) -> Settings:
+def build_client_settings(flags: Flags, environment: Mapping[str, str]) -> Settings:
     """Return the settings from the environment, overridden by the flags. Raises SettingsInvalid."""
     settings = settings_from_environment(environment)
-    texts = {field: flags.text(name) for name, field in _TEXTS.items() if flags.given(name)}
+    texts = {field: flags.get_string(name) for name, field in _TEXTS.items() if flags.is_provided(name)}
     settings = settings._replace(**texts)  # type: ignore[arg-type]  # every one of these fields is a text
-    if flags.given("address"):
-        settings = settings._replace(address=flags.text("address"))
-    if flags.given("agent-address"):
-        settings = settings._replace(address=flags.text("agent-address"))
-    if flags.given("tls-skip-verify"):
-        settings = settings._replace(skip_verify=flags.on("tls-skip-verify"))
-    if flags.given("disable-redirects"):
-        settings = settings._replace(disable_redirects=flags.on("disable-redirects"))
-    wrap_ttl = flags.text("wrap-ttl") if flags.given("wrap-ttl") else settings.wrap_ttl
+    if flags.is_provided("address"):
+        settings = settings._replace(address=flags.get_string("address"))
+    if flags.is_provided("agent-address"):
+        settings = settings._replace(address=flags.get_string("agent-address"))
+    if flags.is_provided("tls-skip-verify"):
+        settings = settings._replace(skip_verify=flags.get_bool("tls-skip-verify"))
+    if flags.is_provided("disable-redirects"):
+        settings = settings._replace(disable_redirects=flags.get_bool("disable-redirects"))
+    wrap_ttl = flags.get_string("wrap-ttl") if flags.is_provided("wrap-ttl") else settings.wrap_ttl
     return settings._replace(wrap_ttl=_normalize_wrap_ttl(wrap_ttl), headers=_build_headers(flags, settings))
 
 
@@ -79,13 +79,13 @@ def _normalize_wrap_ttl(text: str) -> str:
 
 def _build_headers(flags: Flags, settings: Settings) -> tuple[tuple[str, str], ...]:
     headers = dict(settings.headers)
-    if flags.given("mfa"):
-        headers["X-Vault-MFA"] = ",".join(flags.many("mfa"))
-    if flags.on("policy-override"):
+    if flags.is_provided("mfa"):
+        headers["X-Vault-MFA"] = ",".join(flags.get_list("mfa"))
+    if flags.get_bool("policy-override"):
         headers["X-Vault-Policy-Override"] = "true"
-    if flags.text("unlock-key"):
-        headers["X-Vault-Unlock-Key"] = flags.text("unlock-key")
-    for name, value in flags.pairs("header").items():
+    if flags.get_string("unlock-key"):
+        headers["X-Vault-Unlock-Key"] = flags.get_string("unlock-key")
+    for name, value in flags.get_pairs("header").items():
         check_header(name, value)
         headers[name] = value
     return tuple(headers.items())

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from importlib import import_module
 from typing import Final, NamedTuple
 
-from strongroom_node.cli.command import Command, Entry, Group
-from strongroom_node.cli.tree import COMMANDS, Node
+from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
+from strongroom_node.cli.tree import COMMANDS, CommandNode
 
 # Command names from before Vault 0.9.2, which old guides still use.
 LEGACY: Final = {
@@ -40,19 +40,19 @@ LEGACY: Final = {
 }
 
 
-class Found(NamedTuple):
+class CommandMatch(NamedTuple):
     """A lookup result: the tree node, its full name, the remaining words, and the legacy name if one was used."""
 
-    node: Node | None
+    node: CommandNode | None
     name: str
     rest: list[str]
     legacy: str = ""
 
 
-def find(words: Sequence[str]) -> Found:
+def find_command(words: Sequence[str]) -> CommandMatch:
     """Walk the tree along the words; `node` is None when the first word is no command."""
     if not words:
-        return Found(None, "", [])
+        return CommandMatch(None, "", [])
     legacy = ""
     if words[0] not in COMMANDS and words[0] in LEGACY:
         legacy = words[0]
@@ -60,14 +60,14 @@ def find(words: Sequence[str]) -> Found:
     elif _is_old_login(words):
         legacy = "auth"
         words = ["login", *words[1:]]
-    node: Node | None = COMMANDS.get(words[0])
+    node: CommandNode | None = COMMANDS.get(words[0])
     if node is None:
-        return Found(None, "", list(words))
+        return CommandMatch(None, "", list(words))
     depth = 1
-    while isinstance(node, Group) and depth < len(words) and words[depth] in node.children:
+    while isinstance(node, CommandGroup) and depth < len(words) and words[depth] in node.children:
         node = node.children[words[depth]]
         depth += 1
-    return Found(node, " ".join(words[:depth]), list(words[depth:]), legacy)
+    return CommandMatch(node, " ".join(words[:depth]), list(words[depth:]), legacy)
 
 
 def _is_old_login(words: Sequence[str]) -> bool:
@@ -76,13 +76,13 @@ def _is_old_login(words: Sequence[str]) -> bool:
     return (
         words[0] == "auth"
         and len(words) == 2
-        and isinstance(group, Group)
+        and isinstance(group, CommandGroup)
         and words[1] not in group.children
         and not words[1].startswith("-")
     )
 
 
-def load(entry: Entry) -> Command:
+def load_command(entry: CommandEntry) -> Command:
     """Import a command's module and return the command."""
     module = import_module(f"strongroom_node.cli.commands.{entry.module}")
     command = getattr(module, entry.attribute)
@@ -91,14 +91,16 @@ def load(entry: Entry) -> Command:
     return command
 
 
-def meant(word: str, nodes: Mapping[str, Node]) -> list[str]:
+def suggest_commands(word: str, nodes: Mapping[str, CommandNode]) -> list[str]:
     """Suggest up to three commands for an unknown word, such as `kv get` for `get`."""
-    shown = {name: node for name, node in nodes.items() if not (isinstance(node, Entry) and node.is_hidden)}
-    inside = [f"{name} {word}" for name, node in shown.items() if isinstance(node, Group) and word in node.children]
-    return inside[:3] or similar(word, shown)
+    shown = {name: node for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)}
+    inside = [
+        f"{name} {word}" for name, node in shown.items() if isinstance(node, CommandGroup) and word in node.children
+    ]
+    return inside[:3] or find_similar_names(word, shown)
 
 
-def similar(word: str, names: Mapping[str, object] | Sequence[str]) -> list[str]:
+def find_similar_names(word: str, names: Mapping[str, object] | Sequence[str]) -> list[str]:
     """Return up to three names that are similar to a mistyped word."""
     import difflib
 

@@ -6,17 +6,17 @@ from collections.abc import Mapping, Sequence
 
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun
-from strongroom_node.cli.command import MANY, Command, Group
+from strongroom_node.cli.command import MANY, Command, CommandGroup
 from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import parse_flags
-from strongroom_node.cli.lookup import Found, find, load, meant
+from strongroom_node.cli.lookup import CommandMatch, find_command, load_command, suggest_commands
 from strongroom_node.cli.streams import OutputFailed, Streams
 
 UNKNOWN_COMMAND = 127
 INTERRUPTED = 130
 PROGRAMS = frozenset({"bao", "strongroom", "vault"})
-NOBODY_LEADS = ("cannot reach a majority", "no active Vault instance found", "no node is active")
+NO_ACTIVE_NODE = ("cannot reach a majority", "no active Vault instance found", "no node is active")
 HELP_WORDS = frozenset({"-h", "-help", "--help"})
 VERSION_WORDS = frozenset({"-v", "-version", "--version"})
 INSTALL_WORDS = frozenset({"-autocomplete-install", "-autocomplete-uninstall"})
@@ -34,7 +34,7 @@ def main() -> int:
         code = INTERRUPTED
     except OutputFailed as error:
         if str(error):
-            streams.note(str(error))
+            streams.print_stderr(str(error))
         code = USAGE_ERROR
     except BrokenPipeError:  # while the server prints its startup banner
         code = USAGE_ERROR
@@ -65,15 +65,15 @@ def run(words: Sequence[str], environment: Mapping[str, str], streams: Streams, 
         return print_candidates(words, environment, streams)
     if words and words[0].startswith("-"):
         return _run_global_flags(words, environment, streams, program)
-    found = find(words)
+    found = find_command(words)
     if found.node is None:
         return _report_unknown_command(found, streams, program)
-    if isinstance(found.node, Group):
+    if isinstance(found.node, CommandGroup):
         return _run_group(found, found.node, streams, program)
-    return _run_command(found, load(found.node), Setting(program, environment, streams))
+    return _run_command(found, load_command(found.node), Invocation(program, environment, streams))
 
 
-class Setting:
+class Invocation:
     """The program name, environment and streams, which are available before the command is known."""
 
     __slots__ = ("environment", "program", "streams")
@@ -86,69 +86,71 @@ class Setting:
 
 def _run_global_flags(words: Sequence[str], environment: Mapping[str, str], streams: Streams, program: str) -> int:
     """Handle flags that are not preceded by a command."""
-    from strongroom_node.cli.help import overview
+    from strongroom_node.cli.help import format_overview
 
     first = words[0]
     if first in HELP_WORDS:
-        streams.line(overview(program))
+        streams.print_line(format_overview(program))
         return OK
     if first in VERSION_WORDS:
-        from strongroom_node.cli.version import version_line
+        from strongroom_node.cli.version import format_version_line
 
-        streams.line(version_line())
+        streams.print_line(format_version_line())
         return OK
     if f"-{first.lstrip('-')}" in INSTALL_WORDS:
-        from strongroom_node.cli.completion import install
+        from strongroom_node.cli.completion import install_hooks
 
-        return install(first.endswith("uninstall"), program, environment, streams)
-    streams.note("Invalid flags before the subcommand. If these flags are for")
-    streams.note("the subcommand, please put them after the subcommand.")
+        return install_hooks(first.endswith("uninstall"), program, environment, streams)
+    streams.print_stderr("Invalid flags before the subcommand. If these flags are for")
+    streams.print_stderr("the subcommand, please put them after the subcommand.")
     return USAGE_ERROR
 
 
-def _report_unknown_command(found: Found, streams: Streams, program: str) -> int:
-    from strongroom_node.cli.help import overview
+def _report_unknown_command(found: CommandMatch, streams: Streams, program: str) -> int:
+    from strongroom_node.cli.help import format_overview
     from strongroom_node.cli.tree import COMMANDS
 
     if found.rest:
-        _suggest_commands(found.rest[0], meant(found.rest[0], COMMANDS), streams)
-    streams.note(overview(program))
+        _suggest_commands(found.rest[0], suggest_commands(found.rest[0], COMMANDS), streams)
+    streams.print_stderr(format_overview(program))
     return UNKNOWN_COMMAND
 
 
 def _suggest_commands(word: str, names: Sequence[str], streams: Streams) -> None:
-    streams.note(f'Unknown command "{word}".' + (f" Did you mean {' or '.join(names)}?" if names else "") + "\n")
+    streams.print_stderr(
+        f'Unknown command "{word}".' + (f" Did you mean {' or '.join(names)}?" if names else "") + "\n"
+    )
 
 
-def _run_group(found: Found, group: Group, streams: Streams, program: str) -> int:
-    from strongroom_node.cli.help import group_help
+def _run_group(found: CommandMatch, group: CommandGroup, streams: Streams, program: str) -> int:
+    from strongroom_node.cli.help import format_group_help
 
-    text = group_help(program, found.name, group)
+    text = format_group_help(program, found.name, group)
     if any(word in HELP_WORDS for word in found.rest):
-        streams.line(text)
+        streams.print_line(text)
         return OK
     if found.rest:
-        _suggest_commands(found.rest[0], meant(found.rest[0], group.children), streams)
-    streams.note(text)
+        _suggest_commands(found.rest[0], suggest_commands(found.rest[0], group.children), streams)
+    streams.print_stderr(text)
     return USAGE_ERROR
 
 
-def _run_command(found: Found, command: Command, setting: Setting) -> int:
-    flags, streams, program = command.all_flags(), setting.streams, setting.program
+def _run_command(found: CommandMatch, command: Command, setting: Invocation) -> int:
+    flags, streams, program = command.list_flags(), setting.streams, setting.program
     words = found.rest[: found.rest.index("--")] if "--" in found.rest else found.rest
     if any(word in HELP_WORDS for word in words):
-        from strongroom_node.cli.help import command_help
+        from strongroom_node.cli.help import format_command_help
 
-        streams.line(command_help(program, found.name, command, flags))
+        streams.print_line(format_command_help(program, found.name, command, flags))
         return OK
     if found.legacy:
-        streams.note(
+        streams.print_stderr(
             f'WARNING! "{program} {found.legacy}" is deprecated. Please use "{program} {found.name}" instead.\n'
         )
     try:
         parsed = parse_flags(flags, found.rest, setting.environment, hands_on=command.hands_on)
         if parsed.unparsed:
-            streams.note(
+            streams.print_stderr(
                 "Command flags must be provided before positional arguments. "
                 f"The following arguments will not be parsed as flags: [{','.join(parsed.unparsed)}]",
             )
@@ -156,24 +158,24 @@ def _run_command(found: Found, command: Command, setting: Setting) -> int:
         _check_usage(command, context)
         return command.run(context)
     except DryRun as dry:
-        return _print_dry_run(dry, parsed.flags.on("output-policy"), setting)
+        return _print_dry_run(dry, parsed.flags.get_bool("output-policy"), setting)
     except CommandFailed as error:
         if str(error):
-            streams.note(str(error))
+            streams.print_stderr(str(error))
         if error.status == 403:
             _explain_permission_denied(found.name, command, context, error)
         elif way_out := _suggest_remedy(str(error), program, found.rest):
-            streams.note(way_out)
+            streams.print_stderr(way_out)
         return error.code
     except ClientError as error:
-        streams.note(str(error))
+        streams.print_stderr(str(error))
         return 2
 
 
 def _explain_permission_denied(name: str, command: Command, context: Context, error: CommandFailed) -> None:
     """After a 403, suggest logging in or show how to find the reason and the required policy."""
-    program, note = context.program, context.streams.note
-    if not context.token():
+    program, note = context.program, context.streams.print_stderr
+    if not context.resolve_token():
         note(f'\nNo token was sent. To have one: "{program} login"')
     elif not name.startswith("token "):
         path = f" {context.arguments[0]}" if command.completes == "paths" and context.arguments else ""
@@ -188,7 +190,7 @@ def _suggest_remedy(reason: str, program: str, words: Sequence[str]) -> str:
     """Suggest the next step for a recognized error message, or return an empty string."""
     if "Vault is sealed" in reason:
         return f'\nTo open it: "{program} operator unseal". Why it does not open by itself: "{program} status"'
-    if any(told in reason for told in NOBODY_LEADS):
+    if any(told in reason for told in NO_ACTIVE_NODE):
         return (
             "\nMore than half of the voting nodes have to run, be unsealed and reach each other. Ask each of them:"
             f'\n"{program} status -address=https://NODE:8200"'
@@ -205,29 +207,29 @@ def _is_plain(word: str) -> bool:
 def _check_usage(command: Command, context: Context) -> None:
     flag = next((flag for flag in command.flags if flag.name == "format"), None)
     if flag is not None and context.format not in flag.choices:
-        given = context.flags.text("format")
+        given = context.flags.get_string("format")
         raise UsageFailed(f"Invalid output format: {given} (there are {', '.join(flag.choices)})")
     for flag in command.flags:
         if flag.placeholder == "unsupported" and context.flags.is_set(flag.name):
             raise UsageFailed(f"-{flag.name} is not supported. {flag.help}")
         if flag.placeholder == "ignored" and context.flags.is_set(flag.name):
-            context.streams.note(f"WARNING! -{flag.name} has no effect. {flag.help}")
+            context.streams.print_stderr(f"WARNING! -{flag.name} has no effect. {flag.help}")
     count = len(context.arguments)
     if count < command.arguments_min:
-        raise UsageFailed(f"Not enough arguments (expected {command.expected()}, got {count})")
+        raise UsageFailed(f"Not enough arguments (expected {command.describe_argument_count()}, got {count})")
     if command.arguments_max != MANY and count > command.arguments_max:
-        raise UsageFailed(f"Too many arguments (expected {command.expected()}, got {count})")
+        raise UsageFailed(f"Too many arguments (expected {command.describe_argument_count()}, got {count})")
 
 
-def _print_dry_run(dry: DryRun, is_policy: bool, setting: Setting) -> int:
+def _print_dry_run(dry: DryRun, is_policy: bool, setting: Invocation) -> int:
     if is_policy:
-        from strongroom_node.cli.output_policy import policy_for
+        from strongroom_node.cli.output_policy import build_policy
 
-        setting.streams.line(policy_for(dry.request))
+        setting.streams.print_line(build_policy(dry.request))
     else:
         from strongroom_client.request import format_curl_command
 
-        setting.streams.line(format_curl_command(dry.request, setting.program))
+        setting.streams.print_line(format_curl_command(dry.request, setting.program))
     return OK
 
 

@@ -8,39 +8,45 @@ from strongroom_client.request import WARNING_HEADER, escape_markup
 from strongroom_client.response import Body, Response, ResponseEnvelope
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
-from strongroom_node.cli.go_format import human_seconds, is_duration_name, plain, quoted_list, wrap
+from strongroom_node.cli.go_format import (
+    format_go_value,
+    format_quoted_list,
+    format_seconds,
+    is_duration_name,
+    wrap_text,
+)
 from strongroom_node.cli.streams import OutputFailed
-from strongroom_node.cli.table import key_value
+from strongroom_node.cli.table import format_key_value_table
 
 Row = tuple[str, str]
 INFINITY = "∞"
-PRETTY_REFUSED = "Could not parse output: cannot use the pretty formatter for this type"
+PRETTY_UNSUPPORTED = "Could not parse output: cannot use the pretty formatter for this type"
 
 
-def json_text(value: Any) -> str:
+def format_json(value: Any) -> str:
     """Format a value as indented JSON, like Go's encoder."""
     return escape_markup(write_json(value, "  ")).encode("utf-8", "replace").decode()
 
 
-def yaml_text(value: Any) -> str:
+def format_yaml(value: Any) -> str:
     """Format a value as YAML with sorted keys and no trailing newline."""
-    from strongroom_node.cli.yaml_text import dump
+    from strongroom_node.cli.yaml_text import dump_yaml
 
-    return dump(value).rstrip("\n")
+    return dump_yaml(value).rstrip("\n")
 
 
-def render(value: Any, style: str) -> str:
+def format_value(value: Any, style: str) -> str:
     """Format a value as JSON or YAML. Raises UsageFailed for "pretty", which only a few commands support."""
     if style == "yaml":
-        return yaml_text(value)
+        return format_yaml(value)
     if style == "pretty":
-        raise UsageFailed(PRETTY_REFUSED)
-    return json_text(value)
+        raise UsageFailed(PRETTY_UNSUPPORTED)
+    return format_json(value)
 
 
 def print_value(context: Context, value: Any) -> int:
     """Print a value as json or yaml; a format of table or raw shows JSON."""
-    context.streams.line(render(value, context.format))
+    context.streams.print_line(format_value(value, context.format))
     return OK
 
 
@@ -55,7 +61,7 @@ def print_once(context: Context, show: Callable[[Context], int]) -> int:
         streams.flush()
     except OutputFailed:
         if streams.stderr.isatty():
-            streams.note("The output could not be written. It is shown here, and never again:\n")
+            streams.print_stderr("The output could not be written. It is shown here, and never again:\n")
             show(context._replace(streams=streams._replace(stdout=streams.stderr)))
         raise
     return code
@@ -65,13 +71,13 @@ def print_warnings(context: Context, warnings: list[str] | None) -> None:
     """Print the server's warnings to standard error. Callers skip this when they print the full response."""
     if not warnings:
         return
-    context.streams.note("WARNING! The following warnings were returned from Vault:\n")
+    context.streams.print_stderr("WARNING! The following warnings were returned from Vault:\n")
     for warning in warnings:
-        context.streams.note(wrap(f"* {warning}", 2))
-    context.streams.note()
+        context.streams.print_stderr(wrap_text(f"* {warning}", 2))
+    context.streams.print_stderr()
 
 
-def print_reply_warnings(context: Context, reply: Response) -> None:
+def print_response_warnings(context: Context, reply: Response) -> None:
     """Print the warnings of a response that is not printed itself. A 204 has its warning in a header."""
     secret, header = reply.envelope(), reply.headers.get(WARNING_HEADER)
     print_warnings(context, [header] if header else secret.warnings if secret else None)
@@ -81,29 +87,29 @@ def print_secret(context: Context, secret: ResponseEnvelope | None) -> int:
     """Print the requested field, or the entire secret in the requested format."""
     if secret is None:
         return OK
-    if context.flags.has("field") and context.flags.text("field"):
+    if context.flags.is_declared("field") and context.flags.get_string("field"):
         print_warnings(context, secret.warnings)
-        return print_field(context, secret_field(secret, context.flags.text("field")))
+        return print_field(context, get_secret_field(secret, context.flags.get_string("field")))
     if context.format != "table":
         return print_value(context, secret.to_dict())
     print_warnings(context, secret.warnings)
-    rows = secret_rows(secret)
+    rows = build_secret_rows(secret)
     if rows:
-        context.streams.line(key_value(rows))
+        context.streams.print_line(format_key_value_table(rows))
     return OK
 
 
 def print_map_field(context: Context, data: Body) -> int:
     """Print the requested field of a plain dict."""
-    return print_field(context, data.get(context.flags.text("field")))
+    return print_field(context, data.get(context.flags.get_string("field")))
 
 
 def print_field(context: Context, value: Any) -> int:
     """Print only a field's value. Raises UsageFailed if the field does not exist."""
     if value is None:
-        raise UsageFailed(f'Field "{context.flags.text("field")}" not present in secret')
+        raise UsageFailed(f'Field "{context.flags.get_string("field")}" not present in secret')
     is_bare = context.format in {"table", "raw"}
-    context.streams.raw(plain(value) if is_bare else render(value, context.format))
+    context.streams.print_raw(format_go_value(value) if is_bare else format_value(value, context.format))
     return OK
 
 
@@ -112,41 +118,41 @@ def print_map(context: Context, data: Body, *, names: dict[str, str] | None = No
     if context.format != "table":
         return print_value(context, data)
     if names is not None:
-        rows = [(title, plain(data[key])) for key, title in names.items() if key in data]
+        rows = [(title, format_go_value(data[key])) for key, title in names.items() if key in data]
     else:
-        rows = [(key, plain(data[key])) for key in sorted(data)]
-    context.streams.line(key_value(rows))
+        rows = [(key, format_go_value(data[key])) for key in sorted(data)]
+    context.streams.print_line(format_key_value_table(rows))
     return OK
 
 
-def nothing_found(context: Context, path: str) -> int:
+def report_no_value(context: Context, path: str) -> int:
     """Report that no value exists at a path, and return exit code 2."""
-    context.streams.note(f"No value found at {path}")
+    context.streams.print_stderr(f"No value found at {path}")
     return SERVER_ERROR
 
 
-def secret_rows(secret: ResponseEnvelope) -> list[Row]:
+def build_secret_rows(secret: ResponseEnvelope) -> list[Row]:
     """Return the table rows of a secret: lease, token, wrapping, then the data sorted by key."""
     rows: list[Row] = []
     if secret.lease_duration > 0:
-        length = human_seconds(secret.lease_duration)
+        length = format_seconds(secret.lease_duration)
         if secret.lease_id:
             rows += [("lease_id", secret.lease_id), ("lease_duration", length)]
-            rows.append(("lease_renewable", plain(secret.renewable)))
+            rows.append(("lease_renewable", format_go_value(secret.renewable)))
         else:
             rows.append(("refresh_interval", length))
     if secret.auth is not None:
-        rows += auth_rows(secret.auth)
+        rows += build_auth_rows(secret.auth)
     if secret.wrap_info is not None:
         rows += _build_wrap_rows(secret.wrap_info)
     data = secret.data or {}
     for key in sorted(data):
         value = data[key]
-        rows.append((key, human_seconds(value) if is_duration_name(key) else plain(value)))
+        rows.append((key, format_seconds(value) if is_duration_name(key) else format_go_value(value)))
     return rows
 
 
-def auth_rows(auth: Body) -> list[Row]:
+def build_auth_rows(auth: Body) -> list[Row]:
     """Return the table rows of a token. A duration of zero means that it never expires."""
     requirement = auth.get("mfa_requirement")
     if isinstance(requirement, dict):
@@ -155,28 +161,31 @@ def auth_rows(auth: Body) -> list[Row]:
     rows = [
         ("token", str(auth.get("client_token") or "")),
         ("token_accessor", str(auth.get("accessor") or "")),
-        ("token_duration", human_seconds(length) if length else INFINITY),
-        ("token_renewable", plain(bool(auth.get("renewable")))),
-        ("token_policies", quoted_list(auth.get("token_policies"))),
-        ("identity_policies", quoted_list(auth.get("identity_policies"))),
-        ("policies", quoted_list(auth.get("policies"))),
+        ("token_duration", format_seconds(length) if length else INFINITY),
+        ("token_renewable", format_go_value(bool(auth.get("renewable")))),
+        ("token_policies", format_quoted_list(auth.get("token_policies"))),
+        ("identity_policies", format_quoted_list(auth.get("identity_policies"))),
+        ("policies", format_quoted_list(auth.get("policies"))),
     ]
     metadata = auth.get("metadata")
     if isinstance(metadata, dict):
-        rows += [(f"token_meta_{key}", plain(metadata[key])) for key in sorted(metadata)]
+        rows += [(f"token_meta_{key}", format_go_value(metadata[key])) for key in sorted(metadata)]
     return rows
 
 
 def _build_mfa_rows(requirement: Body) -> list[Row]:
-    rows = [("mfa_request_id", plain(requirement.get("mfa_request_id", "")))]
+    rows = [("mfa_request_id", format_go_value(requirement.get("mfa_request_id", "")))]
     constraints = requirement.get("mfa_constraints")
     for name, constraint in sorted((constraints if isinstance(constraints, dict) else {}).items()):
         methods = constraint.get("any", []) if isinstance(constraint, dict) else []
         for method in methods:
             rows += [
-                (f"mfa_constraint_{name}_{method.get('type', '')}_id", plain(method.get("id", ""))),
-                (f"mfa_constraint_{name}_{method.get('type', '')}_uses_passcode", plain(method.get("uses_passcode"))),
-                (f"mfa_constraint_{name}_{method.get('type', '')}_name", plain(method.get("name", ""))),
+                (f"mfa_constraint_{name}_{method.get('type', '')}_id", format_go_value(method.get("id", ""))),
+                (
+                    f"mfa_constraint_{name}_{method.get('type', '')}_uses_passcode",
+                    format_go_value(method.get("uses_passcode")),
+                ),
+                (f"mfa_constraint_{name}_{method.get('type', '')}_name", format_go_value(method.get("name", ""))),
             ]
     return rows
 
@@ -185,7 +194,7 @@ def _build_wrap_rows(wrap_info: Body) -> list[Row]:
     rows = [
         ("wrapping_token:", str(wrap_info.get("token") or "")),
         ("wrapping_accessor:", str(wrap_info.get("accessor") or "")),
-        ("wrapping_token_ttl:", human_seconds(wrap_info.get("ttl") or 0)),
+        ("wrapping_token_ttl:", format_seconds(wrap_info.get("ttl") or 0)),
         ("wrapping_token_creation_time:", _format_go_time(str(wrap_info.get("creation_time") or ""))),
         ("wrapping_token_creation_path:", str(wrap_info.get("creation_path") or "")),
     ]
@@ -223,7 +232,7 @@ _WRAP_FIELDS = {
 }
 
 
-def secret_field(secret: ResponseEnvelope, name: str) -> Any:
+def get_secret_field(secret: ResponseEnvelope, name: str) -> Any:
     """Return the value that `-field` selects, or None if there is none."""
     data = secret.data or {}
     if secret.auth is not None and name in _AUTH_FIELDS:

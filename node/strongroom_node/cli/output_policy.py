@@ -58,7 +58,7 @@ SUDO: Final = (
 )
 
 
-def policy_for(request: Request) -> str:
+def build_policy(request: Request) -> str:
     """Return an HCL policy stanza that allows the request."""
     method = "LIST" if request.method == "GET" and "list=true" in request.url.partition("?")[2] else request.method
     capabilities = list(CAPABILITIES.get(method, ["read"]))

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from strongroom_client.errors import ClientError
-from strongroom_node.cli.commands.kv_path import mount_of
+from strongroom_node.cli.commands.kv_path import find_kv_mount
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
 
-QUICKLY: Final = {"BAO_CLIENT_TIMEOUT": "2s", "BAO_MAX_RETRIES": "0", "BAO_WRAP_TTL": "0"}
+COMPLETION_SETTINGS: Final = {"BAO_CLIENT_TIMEOUT": "2s", "BAO_MAX_RETRIES": "0", "BAO_WRAP_TTL": "0"}
 """Client settings for completion, which must be fast because the user is waiting at the prompt."""
 
 STEPS_MAX: Final = 4
@@ -61,13 +61,13 @@ def _list_files(folder: str) -> set[str]:
 
 def _list_children(context: Context, folder: str, *, is_key: bool) -> set[str]:
     """List the names under a path prefix. Those with children end in a slash."""
-    mount = context.flags.text("mount").strip("/") if context.flags.has("mount") else ""
+    mount = context.flags.get_string("mount").strip("/") if context.flags.is_declared("mount") else ""
     if not folder and not mount:
         return _list_mounts(context, is_key=is_key)
     if not is_key:
         return _list_keys(context, folder) | _list_declared_paths(context, folder)
     place = f"{mount}/{folder}" if mount else folder
-    found, version = mount_of(context, place.rstrip("/"))
+    found, version = find_kv_mount(context, place.rstrip("/"))
     key = place.removeprefix(f"{found}/")
     return _list_keys(context, f"{found}/metadata/{key}" if version == 2 else place)
 

@@ -9,7 +9,7 @@ _WIDTH: Final = 60
 _BAR_WIDTH: Final = 30
 
 
-class Progress:
+class ProgressLine:
     """A progress line on standard error that is updated in place and cleared on completion."""
 
     def __init__(self, stderr: TextIO, clock: Callable[[], float] = time.monotonic) -> None:
@@ -20,8 +20,8 @@ class Progress:
 
     def show(self, doing: str, done: int, whole: int = 0) -> None:
         """Show the number of bytes done, and the total `whole` if it is known."""
-        of = f" of {readable(whole)}" if whole else ""
-        self._update_line(f"{doing}: {readable(done)}{of}")
+        of = f" of {format_bytes(whole)}" if whole else ""
+        self._update_line(f"{doing}: {format_bytes(done)}{of}")
 
     def show_count(self, phase: str, count: int, unit: str) -> None:
         """Show the number of items so far, for work whose total is unknown."""
@@ -54,7 +54,7 @@ class Progress:
         self._stderr.flush()
 
 
-class Counted:
+class CountingReader:
     """A file wrapper that reports how many bytes have been read."""
 
     def __init__(self, file: BinaryIO, read: Callable[[int], object]) -> None:
@@ -70,7 +70,7 @@ class Counted:
         return data
 
 
-def readable(count: int) -> str:
+def format_bytes(count: int) -> str:
     """Format a byte count in decimal units, such as `12.3 MB`."""
     size = float(count)
     for unit in ("B", "kB", "MB", "GB"):

@@ -7,7 +7,7 @@ from typing import BinaryIO, NamedTuple, TextIO
 
 from strongroom_client.decoding import decode_document
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
-from strongroom_node.cli.table import fitted, table
+from strongroom_node.cli.table import fit_table, format_table
 
 INPUT_BYTES_MAX = 64 * 1024 * 1024
 STDIN = "standard input"
@@ -32,7 +32,7 @@ class Streams(NamedTuple):
     stdout: TextIO
     stderr: TextIO
 
-    def line(self, text: str = "") -> None:
+    def print_line(self, text: str = "") -> None:
         """Print a line to standard output. Raises OutputFailed, like every method that writes there."""
         self.write(text + "\n")
 
@@ -50,21 +50,21 @@ class Streams(NamedTuple):
         except OSError as error:
             raise OutputFailed(error) from error
 
-    def table(self, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    def print_table(self, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
         """Print a table, adapting its layout if the terminal is too narrow."""
         width = 0
         if self.stdout.isatty():
             with contextlib.suppress(OSError):
                 width = os.get_terminal_size(self.stdout.fileno()).columns
-        self.line(fitted(header, rows, width) if width else table(header, rows))
+        self.print_line(fit_table(header, rows, width) if width else format_table(header, rows))
 
-    def raw(self, text: str) -> None:
+    def print_raw(self, text: str) -> None:
         """Print a bare value, followed by a newline only on a terminal."""
         self.write(text)
         if self.stdout.isatty():
             self.write("\n")
 
-    def note(self, text: str = "") -> None:
+    def print_stderr(self, text: str = "") -> None:
         """Print a line to standard error, ignoring write errors."""
         with contextlib.suppress(OSError):
             self.stderr.write(text + "\n")
@@ -73,18 +73,18 @@ class Streams(NamedTuple):
         """Read all of standard input. Raises UsageFailed if it exceeds INPUT_BYTES_MAX."""
         return _read_limited(self.stdin, STDIN)
 
-    def read_all(self) -> str:
+    def read_text(self) -> str:
         """Read standard input as text, such as a policy, key or token. Raises UsageFailed if it cannot be decoded."""
         try:
             return decode_document(self.read_bytes(), STDIN)
         except ValueError as error:
             raise UsageFailed(str(error)) from error
 
-    def text_of(self, given: str) -> str:
+    def resolve_argument(self, given: str) -> str:
         """Return the argument, or the stripped contents of standard input if the argument is "-"."""
-        return self.read_all().strip() if given == "-" else given
+        return self.read_text().strip() if given == "-" else given
 
-    def ask_hidden(self, question: str) -> str:
+    def prompt_hidden(self, question: str) -> str:
         """Prompt for input without echo. Raises NotTerminal if standard input is not a terminal."""
         self.stderr.write(question)
         self.stderr.flush()

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from strongroom_node.cli.go_format import wrap
+from strongroom_node.cli.go_format import wrap_text
 
 GAP = "    "
 EMPTY = "n/a"
@@ -18,7 +18,7 @@ def escape_controls(text: str) -> str:
     return text if text.isprintable() else "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
 
 
-def columns(rows: Sequence[Sequence[str]], gap: str = GAP) -> str:
+def align_columns(rows: Sequence[Sequence[str]], gap: str = GAP) -> str:
     """Align rows in columns. An empty cell shows `n/a`, and the last column is not padded."""
     cells = [[cell.strip() or EMPTY for cell in row] for row in rows]
     widths: list[int] = []
@@ -34,47 +34,47 @@ def columns(rows: Sequence[Sequence[str]], gap: str = GAP) -> str:
     return "\n".join(lines)
 
 
-def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+def format_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Format a table with a header that is underlined with dashes."""
-    return columns([header, ["-" * len(word) for word in header], *rows])
+    return align_columns([header, ["-" * len(word) for word in header], *rows])
 
 
-def fitted(header: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> str:
+def fit_table(header: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> str:
     """Format a table in lines of at most `width` characters, so that the terminal does not wrap it arbitrarily.
 
     The last column is wrapped. If that is not enough, each row becomes a separate block.
     """
-    whole = table(header, rows)
+    whole = format_table(header, rows)
     if _measure_width(whole) <= width:
         return whole
     before = [max(len(cell) for cell in column) for column in zip(*(row[:-1] for row in (header, *rows)), strict=True)]
     room = max(width - sum(before) - len(GAP) * len(before), 1)
     lines: list[Sequence[str]] = []
     for *others, last in rows:
-        first, *rest = wrap(last, 0, room).split("\n")
+        first, *rest = wrap_text(last, 0, room).split("\n")
         lines += [[*others, first], *([*[BLANK] * len(others), line] for line in rest)]
-    wrapped = table(header, lines).replace(BLANK, " ")
+    wrapped = format_table(header, lines).replace(BLANK, " ")
     if room >= LAST_WIDTH_MIN and _measure_width(wrapped) <= width:
         return wrapped
-    return "\n\n".join(columns(list(zip(header, row, strict=True))) for row in rows)
+    return "\n\n".join(align_columns(list(zip(header, row, strict=True))) for row in rows)
 
 
 def _measure_width(text: str) -> int:
     return max(map(len, text.split("\n")))
 
 
-def key_value(rows: Sequence[tuple[str, str]]) -> str:
+def format_key_value_table(rows: Sequence[tuple[str, str]]) -> str:
     """Format a table with the columns `Key` and `Value`."""
-    return table(("Key", "Value"), rows)
+    return format_table(("Key", "Value"), rows)
 
 
-def banner(title: str, width: int) -> str:
+def format_banner(title: str, width: int) -> str:
     """Center a title between equals signs, about `width` characters wide, with at least two signs on each side."""
     signs = max(width - len(title) - 2, 4)
     marks = "=" * ((signs + 1) // 2)
     return f"{marks} {title} {marks}"
 
 
-def map_banner(title: str, names: Iterable[str]) -> str:
-    """Return a banner as wide as a `key_value` table with these keys and values no longer than their header."""
-    return banner(title, max((len(name) for name in names), default=0) + len(GAP) + len("Value"))
+def format_map_banner(title: str, names: Iterable[str]) -> str:
+    """Return a banner as wide as a key-value table with these keys and values no longer than their header."""
+    return format_banner(title, max((len(name) for name in names), default=0) + len(GAP) + len("Value"))

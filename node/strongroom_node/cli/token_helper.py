@@ -94,7 +94,7 @@ class ProgramTokenHelper:
         return done.stdout
 
 
-def token_helper(environment: Mapping[str, str]) -> TokenHelper:
+def load_token_helper(environment: Mapping[str, str]) -> TokenHelper:
     """Return the token helper from the user's configuration, or else the token file. Raises TokenHelperFailed."""
     home = environment.get("HOME", "") or os.path.expanduser("~")  # noqa: PTH111  -- pathlib costs 5 ms
     path = variable(environment, "CONFIG_PATH") or os.path.join(home, CONFIG_FILE)  # noqa: PTH118

@@ -2,17 +2,17 @@
 
 from typing import Final
 
-from strongroom_node.cli.command import Entry, Group
+from strongroom_node.cli.command import CommandEntry, CommandGroup
 
-Node = Entry | Group
+CommandNode = CommandEntry | CommandGroup
 
 
-def _make_leaf(place: str, summary: str, *, is_common: bool = False, is_hidden: bool = False) -> Entry:
+def _make_leaf(place: str, summary: str, *, is_common: bool = False, is_hidden: bool = False) -> CommandEntry:
     module, _, attribute = place.partition(":")
-    return Entry(module, attribute, summary, is_common, is_hidden)
+    return CommandEntry(module, attribute, summary, is_common, is_hidden)
 
 
-_AUDIT = Group(
+_AUDIT = CommandGroup(
     "Interact with audit devices",
     "Enables, disables and lists the devices that keep a record of every request.",
     {
@@ -22,7 +22,7 @@ _AUDIT = Group(
         "verify": _make_leaf("audit_verify:VERIFY", "Shows what was changed in an audit log"),
     },
 )
-_AUTH = Group(
+_AUTH = CommandGroup(
     "Interact with auth methods",
     'Manages the auth methods themselves. To authenticate, use the "login" command.',
     {
@@ -34,7 +34,7 @@ _AUTH = Group(
         "tune": _make_leaf("auth:TUNE", "Tunes an auth method configuration"),
     },
 )
-_KV_METADATA = Group(
+_KV_METADATA = CommandGroup(
     "Interact with the metadata of a versioned key",
     "Reads, writes and deletes what is known about a key: its versions, its limits, its custom metadata.",
     {
@@ -44,7 +44,7 @@ _KV_METADATA = Group(
         "put": _make_leaf("kv_metadata:PUT", "Sets or updates key settings"),
     },
 )
-_KV = Group(
+_KV = CommandGroup(
     "Interact with key-value storage",
     "Works with keys and values of both versions of the engine, and finds out by itself which one a path has.",
     {
@@ -61,7 +61,7 @@ _KV = Group(
         "undelete": _make_leaf("kv_versions:UNDELETE", "Restores deleted versions"),
     },
 )
-_LEASE = Group(
+_LEASE = CommandGroup(
     "Interact with leases",
     "Looks up, renews and revokes the leases of secrets.",
     {
@@ -70,7 +70,7 @@ _LEASE = Group(
         "revoke": _make_leaf("lease:REVOKE", "Revokes leases and secrets"),
     },
 )
-_NAMESPACE = Group(
+_NAMESPACE = CommandGroup(
     "Interact with namespaces",
     "Creates, changes, locks and deletes namespaces.",
     {
@@ -83,7 +83,7 @@ _NAMESPACE = Group(
         "unlock": _make_leaf("namespace:UNLOCK", "Unlocks the API of a namespace"),
     },
 )
-_AUTOPILOT = Group(
+_AUTOPILOT = CommandGroup(
     "Interact with autopilot",
     "Shows and changes how integrated storage looks after its own servers.",
     {
@@ -92,7 +92,7 @@ _AUTOPILOT = Group(
         "state": _make_leaf("autopilot:STATE", "Shows the cluster as autopilot sees it"),
     },
 )
-_SNAPSHOT = Group(
+_SNAPSHOT = CommandGroup(
     "Save and restore the whole storage",
     "Saves a snapshot of the cluster's storage to a file, and puts one back.",
     {
@@ -101,7 +101,7 @@ _SNAPSHOT = Group(
         "save": _make_leaf("snapshot:SAVE", "Saves a snapshot to a file"),
     },
 )
-_RAFT = Group(
+_RAFT = CommandGroup(
     "Interact with the raft storage backend",
     "Works with the servers and the data of integrated storage.",
     {
@@ -114,7 +114,7 @@ _RAFT = Group(
         "snapshot": _SNAPSHOT,
     },
 )
-_OPERATOR = Group(
+_OPERATOR = CommandGroup(
     "Perform operator-specific tasks",
     "The work of those who run a cluster: keys, seals, leadership, storage.",
     {
@@ -134,7 +134,7 @@ _OPERATOR = Group(
         "unseal": _make_leaf("unseal:UNSEAL", "Unseals the server"),
     },
 )
-_PKI = Group(
+_PKI = CommandGroup(
     "Interact with certificate authorities",
     "Makes and compares the issuers of PKI mounts.",
     {
@@ -145,7 +145,7 @@ _PKI = Group(
         "verify-sign": _make_leaf("pki:VERIFY_SIGN", "Shows whether one issuer has signed another"),
     },
 )
-_PLUGIN = Group(
+_PLUGIN = CommandGroup(
     "Interact with plugins and the plugin catalog",
     "Lists, registers and reloads the plugins that make engines and auth methods.",
     {
@@ -157,7 +157,7 @@ _PLUGIN = Group(
         "reload-status": _make_leaf("plugin:RELOAD_STATUS", "Shows how a reload went"),
     },
 )
-_POLICY = Group(
+_POLICY = CommandGroup(
     "Interact with policies",
     "Reads, writes, lists and formats the policies that say who may do what.",
     {
@@ -169,12 +169,12 @@ _POLICY = Group(
         "write": _make_leaf("policy:WRITE", "Uploads a policy from a file"),
     },
 )
-_PRINT = Group(
+_PRINT = CommandGroup(
     "Print values the command line works with",
     "Prints what commands would use after looking at the environment and the token helper.",
     {"token": _make_leaf("print_token:TOKEN", "Prints the token in use")},
 )
-_SECRETS = Group(
+_SECRETS = CommandGroup(
     "Interact with secrets engines",
     "Enables, tunes, moves, lists and disables secrets engines.",
     {
@@ -185,7 +185,7 @@ _SECRETS = Group(
         "tune": _make_leaf("secrets:TUNE", "Tunes a secrets engine configuration"),
     },
 )
-_TOKEN = Group(
+_TOKEN = CommandGroup(
     "Interact with tokens",
     "Creates, looks up, renews and revokes tokens.",
     {
@@ -196,7 +196,7 @@ _TOKEN = Group(
         "revoke": _make_leaf("token:REVOKE", "Revokes a token and its children"),
     },
 )
-_TRANSIT = Group(
+_TRANSIT = CommandGroup(
     "Interact with transit engines",
     "Brings keys that you have into the transit engine.",
     {
@@ -205,7 +205,7 @@ _TRANSIT = Group(
     },
 )
 
-COMMANDS: Final[dict[str, Node]] = {
+COMMANDS: Final[dict[str, CommandNode]] = {
     "read": _make_leaf("data:READ", "Read data and retrieve secrets", is_common=True),
     "write": _make_leaf("data:WRITE", "Write data, configuration, and secrets", is_common=True),
     "delete": _make_leaf("data:DELETE", "Delete secrets and configuration", is_common=True),

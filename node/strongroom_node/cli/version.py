@@ -3,6 +3,6 @@
 from strongroom_node.version import VAULT_VERSION, read_build_version
 
 
-def version_line() -> str:
+def format_version_line() -> str:
     """Return the first line of `strongroom version`."""
     return f"Vault v{VAULT_VERSION} (strongroom {read_build_version()})"

@@ -57,6 +57,6 @@ _Dumper.add_representer(type(None), lambda dumper, _: dumper.represent_scalar("t
 _Dumper.add_representer(Number, _represent_number)
 
 
-def dump(value: Any) -> str:
+def dump_yaml(value: Any) -> str:
     """Serialize a value as YAML."""
     return yaml.dump(value, Dumper=_Dumper, default_flow_style=False, allow_unicode=True, width=1_000_000)

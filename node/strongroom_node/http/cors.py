@@ -5,14 +5,14 @@ from typing import Any, Final
 from strongroom_node.core.parts import Parts
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.settings import CORSSettings
-from strongroom_node.http.wire.head import Head
+from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.system.config import CORS_HEADERS
 
 _METHODS: Final = ("DELETE", "GET", "OPTIONS", "POST", "PUT", "LIST", "PATCH")
 
 
-class Decision:
+class CORSDecision:
     """The CORS headers for a response, or the complete response to a preflight request."""
 
     __slots__ = ("headers", "preflight")
@@ -22,7 +22,7 @@ class Decision:
         self.preflight = preflight
 
 
-def decide(parts: Parts, listener: CORSSettings | None, origin: str, head: Head) -> Decision | None:
+def evaluate_cors(parts: Parts, listener: CORSSettings | None, origin: str, head: RequestHead) -> CORSDecision | None:
     """Evaluate CORS for a request, or return None if it is disabled. Raises WireError.
 
     The listener's own settings take precedence.
@@ -47,10 +47,10 @@ def decide(parts: Parts, listener: CORSSettings | None, origin: str, head: Head)
         headers["Access-Control-Allow-Credentials"] = "true"
     wanted = head.headers.get("Access-Control-Request-Method")
     if head.method != "OPTIONS":
-        return Decision(headers)
+        return CORSDecision(headers)
     if wanted is None or wanted not in _METHODS:
-        return Decision(headers, EncodedResponse(405, content_type=""))
+        return CORSDecision(headers, EncodedResponse(405, content_type=""))
     headers["Access-Control-Allow-Methods"] = ", ".join(_METHODS)
     headers["Access-Control-Allow-Headers"] = ", ".join(settings["allowed_headers"])
     headers["Access-Control-Max-Age"] = "300"
-    return Decision(headers, EncodedResponse(200, content_type="", headers=headers))
+    return CORSDecision(headers, EncodedResponse(200, content_type="", headers=headers))

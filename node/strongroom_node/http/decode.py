@@ -7,12 +7,12 @@ from urllib.parse import unquote_to_bytes
 
 from multidict import CIMultiDictProxy
 
-from strongroom_node.http.deferred_body import UnreadBody
+from strongroom_node.http.deferred_body import DeferredBody
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import is_foreign, is_form, read_small_body
-from strongroom_node.http.forms import read_pairs
+from strongroom_node.http.fields import decode_small_body, is_form, is_other_media_type
+from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.http.wire.head import Head, Sender
+from strongroom_node.http.wire.head import RequestHead, RequestOptions
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import VERBS
 from strongroom_node.sdk.request import LISTS, Operation, Request, is_object
@@ -45,7 +45,7 @@ _new_request_id: Final = UUIDSource()
 """Used only on the event loop thread. Request IDs must be unique, but need not be secret."""
 
 
-def read_path(target: str) -> tuple[str, str]:
+def split_target(target: str) -> tuple[str, str]:
     """Split a request target into the decoded path, with its leading slash, and the raw query.
 
     Raises WireError 400 for a path that is too long or contains control characters or `.` and `..` segments.
@@ -72,13 +72,13 @@ def read_path(target: str) -> tuple[str, str]:
     return path, query
 
 
-def read_query(query: str) -> dict[str, Any]:
+def parse_query(query: str) -> dict[str, Any]:
     """Parse a query string. A repeated parameter becomes a list."""
     if not query:
         return {}
     found: dict[str, Any] = {}
     try:
-        pairs = read_pairs(query.encode())
+        pairs = parse_form_pairs(query.encode())
     except ValueError:
         raise WireError(400, "failed to parse the query") from None
     for name, value in pairs:
@@ -90,13 +90,13 @@ def read_query(query: str) -> dict[str, Any]:
     return found
 
 
-def read_sender(headers: CIMultiDictProxy[str]) -> Sender:
+def parse_request_options(headers: CIMultiDictProxy[str]) -> RequestOptions:
     """Read the token, the namespace and the response-wrapping options from the headers. Raises WireError 400."""
     _reject_snapshot_access(SNAPSHOT_HEADERS, headers)
     namespace = headers.get("X-Vault-Namespace", "").strip("/")
     wrap = headers.get("X-Vault-Wrap-TTL")
-    return Sender(
-        token_of(headers),
+    return RequestOptions(
+        extract_token(headers),
         "" if namespace == "root" else namespace,
         0.0 if wrap is None else _parse_wrap_ttl(wrap),
         "" if wrap is None else headers.get("X-Vault-Wrap-Format", ""),
@@ -109,7 +109,7 @@ def _reject_snapshot_access(names: frozenset[str], values: Mapping[str, Any]) ->
             raise WireError(400, f"{name} is not supported: restore the snapshot on another cluster to read it")
 
 
-def token_of(headers: CIMultiDictProxy[str]) -> str:
+def extract_token(headers: CIMultiDictProxy[str]) -> str:
     """Return a request's token. `X-Vault-Token` takes precedence over a bearer token."""
     token = headers.get("X-Vault-Token")
     if token:
@@ -120,13 +120,13 @@ def token_of(headers: CIMultiDictProxy[str]) -> str:
     return ""
 
 
-def read_request(
-    head: Head, body: bytes, path: str, query: str, settings: ListenerSettings, remote: tuple[str, int]
+def build_request(
+    head: RequestHead, body: bytes, path: str, query: str, settings: ListenerSettings, remote: tuple[str, int]
 ) -> Request:
     """Build the core's request. `path` is relative to `/v1/`. Raises WireError."""
     headers = head.headers
     method = head.method
-    fields = read_query(query)
+    fields = parse_query(query)
     if fields:
         _reject_snapshot_access(SNAPSHOT_PARAMETERS, fields)
     unread = None
@@ -138,10 +138,10 @@ def read_request(
             raise WireError(400, "cannot write to a path ending in '/'")
         data = {}
         kind = headers.get("Content-Type", "")
-        if is_object(body) or is_form(body, kind) or (body and is_foreign(kind)):
-            unread = UnreadBody(body, kind, settings.json_limits)
+        if is_object(body) or is_form(body, kind) or (body and is_other_media_type(kind)):
+            unread = DeferredBody(body, kind, settings.json_limits)
         elif body:  # `null` or invalid JSON, which can be rejected without a token
-            data = read_small_body(body, kind)
+            data = decode_small_body(body, kind)
     else:
         operation, data = (
             Operation.READ if method == "GET" and not fields else _resolve_operation(method, fields),
@@ -151,7 +151,7 @@ def read_request(
             path += "/"
     sender = head.sender
     if sender is None:
-        sender = head.sender = read_sender(headers)
+        sender = head.sender = parse_request_options(headers)
     return Request(
         operation,
         path,

@@ -5,24 +5,24 @@ from typing import Any, Final
 
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.fields import (
-    decoded,
-    is_foreign,
+    check_body_limits,
+    decode_checked_body,
+    decode_short_object,
+    decode_small_body,
     is_form,
-    looking,
-    read_short_object,
-    read_small_body,
+    is_other_media_type,
 )
-from strongroom_node.http.json_limits import STRANGER_BYTES_MAX
+from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
-from strongroom_node.http.wire.body import TOO_LARGE
+from strongroom_node.http.wire.body import BODY_TOO_LARGE
 from strongroom_node.sdk.errors import BadRequest, RequestError, RequestTooLarge
 from strongroom_node.sdk.request import is_object
 
-LOOKED_AT: Final = JSONLimits(depth=1000, strings=0, entries=0)
+FORWARDING_LIMITS: Final = JSONLimits(depth=1000, strings=0, entries=0)
 """For a body whose limits another node has checked already."""
 
 
-class UnreadBody:
+class DeferredBody:
     """Decodes a body once its token has been checked."""
 
     __slots__ = ("_body", "_content_type", "_limits")
@@ -39,20 +39,20 @@ class UnreadBody:
         """
         if self._content_type.partition(";")[0].strip().lower() not in media_types:
             return False
-        if not is_known and len(self._body) > STRANGER_BYTES_MAX:
-            raise RequestTooLarge(TOO_LARGE)
+        if not is_known and len(self._body) > UNAUTHENTICATED_BYTES_MAX:
+            raise RequestTooLarge(BODY_TOO_LARGE)
         return True
 
     async def read(self, *, is_known: bool) -> dict[str, Any]:
         """Decode the body, which must be small without a valid token. Raises BadRequest or RequestTooLarge."""
-        found = read_short_object(self._body, self._limits) if is_known else None
+        found = decode_short_object(self._body, self._limits) if is_known else None
         if found is not None:
             return found
         try:
             if not is_known:
-                return read_small_body(self._body, self._content_type)
-            await self._look()
-            return decoded(self._body, self._content_type)
+                return decode_small_body(self._body, self._content_type)
+            await self._check_limits()
+            return decode_checked_body(self._body, self._content_type)
         except WireError as error:
             raise _to_request_error(error) from None
 
@@ -64,18 +64,18 @@ class UnreadBody:
         """
         try:
             if is_object(self._body):
-                await self._look()
+                await self._check_limits()
                 return {}
-            if is_foreign(self._content_type):
+            if is_other_media_type(self._content_type):
                 return {}
             if is_form(self._body, self._content_type):
-                return decoded(self._body, self._content_type)
-            return read_small_body(self._body, self._content_type)
+                return decode_checked_body(self._body, self._content_type)
+            return decode_small_body(self._body, self._content_type)
         except WireError as error:
             raise _to_request_error(error) from None
 
-    async def _look(self) -> None:
-        for _ in looking(self._body, self._content_type, self._limits):
+    async def _check_limits(self) -> None:
+        for _ in check_body_limits(self._body, self._content_type, self._limits):
             await asyncio.sleep(0)
 
 
@@ -83,6 +83,6 @@ def _to_request_error(error: WireError) -> RequestError:
     return (RequestTooLarge if error.status == 413 else BadRequest)(*error.messages)
 
 
-def leave(body: bytes, content_type: str = "") -> UnreadBody:
+def defer_forwarded_body(body: bytes, content_type: str = "") -> DeferredBody:
     """Wrap the body of a request that another node or process has forwarded."""
-    return UnreadBody(body, content_type, LOOKED_AT)
+    return DeferredBody(body, content_type, FORWARDING_LIMITS)

@@ -2,27 +2,27 @@
 
 import structlog
 
-from strongroom_node.http.errors import INTERNAL_ERROR, headers_of, refusal
-from strongroom_node.http.response import of_errors, of_json
+from strongroom_node.http.errors import INTERNAL_ERROR, get_error_headers, map_error_to_status
+from strongroom_node.http.response import build_error_response, build_json_response
 from strongroom_node.sdk.errors import RedirectToActive
 from strongroom_node.sdk.response import EncodedResponse
 
 _log = structlog.get_logger("http")
 
 
-def answer_to(error: Exception, request_id: str = "", target: str = "") -> EncodedResponse:
+def build_exception_response(error: Exception, request_id: str = "", target: str = "") -> EncodedResponse:
     """Build the response to a failed request. `target` is the path and query to use in a redirect."""
     if isinstance(error, RedirectToActive):
         return EncodedResponse(307, headers={"Location": error.address.rstrip("/") + target})
-    found = refusal(error)
+    found = map_error_to_status(error)
     if found is None:
         _log.error("request failed", error=type(error).__name__, at=_locate_error(error), request_id=request_id)
-        return of_errors(500, (INTERNAL_ERROR,))
+        return build_error_response(500, (INTERNAL_ERROR,))
     status, messages = found
     data = getattr(error, "data", None)
     if data is not None:
-        return of_json({"errors": list(messages), "data": data}, status)
-    return of_errors(status, messages, headers_of(error))
+        return build_json_response({"errors": list(messages), "data": data}, status)
+    return build_error_response(status, messages, get_error_headers(error))
 
 
 def _locate_error(error: Exception) -> str:

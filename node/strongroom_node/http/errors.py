@@ -24,7 +24,7 @@ _REQUEST_STATUS: Final[dict[type[BaseException], int]] = {
     sdk.Unavailable: 503,
 }
 
-_STORAGE_ANSWERS: Final[dict[type[BaseException], tuple[int, str]]] = {
+_STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
     storage.BarrierSealed: (503, "Vault is sealed"),
     storage.BarrierUninitialized: (503, "Vault is sealed"),
     storage.NotActive: (503, "node is not active"),
@@ -52,7 +52,7 @@ class WireError(Exception):
         self.verbs = tuple(verbs)
 
 
-def headers_of(error: BaseException) -> dict[str, str] | None:
+def get_error_headers(error: BaseException) -> dict[str, str] | None:
     """Return the response headers for an error."""
     if isinstance(error, sdk.TooManyRequests):
         return error.headers
@@ -61,7 +61,7 @@ def headers_of(error: BaseException) -> dict[str, str] | None:
     return None
 
 
-def refusal(error: BaseException) -> tuple[int, tuple[str, ...]] | None:
+def map_error_to_status(error: BaseException) -> tuple[int, tuple[str, ...]] | None:
     """Return the status and messages for an expected error, or None for one whose details must only be logged."""
     if isinstance(error, WireError):
         return error.status, error.messages
@@ -70,7 +70,7 @@ def refusal(error: BaseException) -> tuple[int, tuple[str, ...]] | None:
     if isinstance(error, storage.InputRefused):
         return 400, (str(error),)
     if isinstance(error, storage.StorageError):
-        status, message = _lookup_by_class(_STORAGE_ANSWERS, error, (0, ""))
+        status, message = _lookup_by_class(_STORAGE_RESPONSES, error, (0, ""))
         if isinstance(error, storage.LogFull) and str(error):
             message = f"{message}; {error}"
         return (status, (message,)) if status else None
@@ -85,7 +85,7 @@ def _lookup_by_class(table: dict[type[BaseException], _T], error: BaseException,
     return next((table[kind] for kind in type(error).__mro__ if kind in table), default)
 
 
-def error_body(messages: tuple[str, ...], data: dict[str, Any] | None = None) -> bytes:
+def encode_error_body(messages: tuple[str, ...], data: dict[str, Any] | None = None) -> bytes:
     """Encode `{"errors": [...]}`, adding `data` for the rare responses that have both."""
     body: dict[str, Any] = {"errors": list(messages)}
     if data is not None:

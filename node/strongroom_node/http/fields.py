@@ -10,11 +10,16 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.forms import STRANGER_BYTES_MAX as STRANGER_FORM_BYTES_MAX
-from strongroom_node.http.forms import read_pairs
-from strongroom_node.http.json_limits import STRANGER_BYTES_MAX, TooMuch, look_at, require_small
+from strongroom_node.http.forms import UNAUTHENTICATED_BYTES_MAX as STRANGER_FORM_BYTES_MAX
+from strongroom_node.http.forms import parse_form_pairs
+from strongroom_node.http.json_limits import (
+    UNAUTHENTICATED_BYTES_MAX,
+    JSONLimitExceeded,
+    check_json_limits,
+    check_unauthenticated_limits,
+)
 from strongroom_node.http.settings import JSONLimits
-from strongroom_node.http.wire.body import TOO_LARGE
+from strongroom_node.http.wire.body import BODY_TOO_LARGE
 from strongroom_node.sdk.marks import count
 from strongroom_node.sdk.request import is_object
 
@@ -42,22 +47,22 @@ _decode_small: Final = msgspec.json.Decoder(float_hook=str).decode
 """No unauthenticated path has a float field, so floats stay strings, which costs nothing."""
 
 
-def read_body(body: bytes, content_type: str, limits: JSONLimits) -> dict[str, Any]:
+def decode_body(body: bytes, content_type: str, limits: JSONLimits) -> dict[str, Any]:
     """Decode the body of a request with a valid token. Raises WireError 400 or 413."""
-    for _ in looking(body, content_type, limits):
+    for _ in check_body_limits(body, content_type, limits):
         pass
-    return decoded(body, content_type)
+    return decode_checked_body(body, content_type)
 
 
-def read_small_body(body: bytes, content_type: str) -> dict[str, Any]:
+def decode_small_body(body: bytes, content_type: str) -> dict[str, Any]:
     """Decode a small body, which needs no token. Raises WireError 400 or 413."""
     if is_form(body, content_type):
         return _read_form(body, STRANGER_FORM_BYTES_MAX)
-    if len(body) > STRANGER_BYTES_MAX:
-        raise WireError(413, TOO_LARGE)
+    if len(body) > UNAUTHENTICATED_BYTES_MAX:
+        raise WireError(413, BODY_TOO_LARGE)
     try:
-        require_small(body)
-    except TooMuch as error:
+        check_unauthenticated_limits(body)
+    except JSONLimitExceeded as error:
         raise WireError(400, f"{_BAD_JSON}{error}") from None
     return _read_object(body, _decode_small)
 
@@ -67,26 +72,26 @@ def is_form(body: bytes, content_type: str) -> bool:
     return content_type.startswith(_FORM) and not is_object(body)
 
 
-def is_foreign(content_type: str) -> bool:
+def is_other_media_type(content_type: str) -> bool:
     """Return whether a media type is neither JSON nor a form. Only paths that declare the type accept such a body."""
     return bool(content_type) and "json" not in content_type and not content_type.startswith(_FORM)
 
 
-def looking(body: bytes, content_type: str, limits: JSONLimits) -> Iterator[None]:
-    """Raise WireError unless a body is safe to pass to `decoded`. Yields where the event loop may run."""
+def check_body_limits(body: bytes, content_type: str, limits: JSONLimits) -> Iterator[None]:
+    """Raise WireError unless a body is safe to pass to `decode_checked_body`. Yields where the event loop may run."""
     if not is_form(body, content_type):
         try:
-            yield from look_at(body, limits)
-        except TooMuch as error:
+            yield from check_json_limits(body, limits)
+        except JSONLimitExceeded as error:
             raise WireError(400, f"{_BAD_JSON}{error}") from None
 
 
-def decoded(body: bytes, content_type: str) -> dict[str, Any]:
+def decode_checked_body(body: bytes, content_type: str) -> dict[str, Any]:
     """Decode a body whose limits have been checked. Raises WireError 400 or 413."""
     return _read_form(body, FORM_BYTES_MAX) if is_form(body, content_type) else _read_object(body, _decode)
 
 
-def read_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | None:
+def decode_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | None:
     """Decode an object that is too short to exceed the limits. Return None if the full checks are needed."""
     size = len(body)
     is_within = size <= min(_SHORT_BYTES, limits.strings or size, limits.entries or size)
@@ -134,9 +139,9 @@ def _describe_error(error: Exception) -> str:
 
 def _read_form(body: bytes, bytes_max: int) -> dict[str, Any]:
     if len(body) > bytes_max:
-        raise WireError(413, TOO_LARGE)
+        raise WireError(413, BODY_TOO_LARGE)
     try:
-        pairs = read_pairs(body)
+        pairs = parse_form_pairs(body)
     except ValueError:
         raise WireError(400, "error parsing form data") from None
     found: dict[str, list[str]] = {}

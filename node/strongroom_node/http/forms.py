@@ -6,17 +6,17 @@ from typing import Final
 from urllib.parse import unquote_to_bytes
 
 FIELDS_MAX: Final = 256
-STRANGER_BYTES_MAX: Final = 128 << 10
+UNAUTHENTICATED_BYTES_MAX: Final = 128 << 10
 """Size limit for an unauthenticated form. Its escapes take four times as long to decode as JSON's."""
 
 _FAULTY_ESCAPES_MAX: Final = 4096
 """Limit on escapes in input with a stray `%`, which is preserved. Browsers never send one, but people do."""
 
-_AS_IN_MAIL: Final = bytes.maketrans(b"+%", b" =")
+_TO_QUOTED_PRINTABLE: Final = bytes.maketrans(b"+%", b" =")
 _BROKEN_LINE: Final = re.compile(rb"%[\r\n]")
 
 
-def read_pairs(text: bytes) -> list[tuple[str, str]]:
+def parse_form_pairs(text: bytes) -> list[tuple[str, str]]:
     """Return the name-value pairs in order. Raises ValueError for too many pairs or invalid UTF-8."""
     if text.count(b"&") >= FIELDS_MAX:
         raise ValueError(f"more than {FIELDS_MAX} fields")
@@ -34,7 +34,7 @@ def _percent_decode(text: bytes, may_err: bool) -> str:
     escapes = text.count(b"%")
     if not escapes:
         return text.replace(b"+", b" ").decode()
-    made = a2b_qp(text.replace(b"=", b"%3D").translate(_AS_IN_MAIL))
+    made = a2b_qp(text.replace(b"=", b"%3D").translate(_TO_QUOTED_PRINTABLE))
     if len(made) != len(text) - 2 * escapes or _BROKEN_LINE.search(text) is not None:
         if not may_err:
             raise ValueError("an escape is broken")

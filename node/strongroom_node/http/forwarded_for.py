@@ -25,13 +25,15 @@ def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
     return mapped or found
 
 
-def is_within(address: str, networks: tuple[Network, ...]) -> bool:
+def is_in_networks(address: str, networks: tuple[Network, ...]) -> bool:
     """Return whether an address is in one of the networks."""
     found = _parse_address(address)
     return found is not None and any(found in network for network in networks)
 
 
-def client_address(peer: tuple[str, int], headers: CIMultiDictProxy[str], rule: ForwardedFor) -> tuple[str, int]:
+def resolve_client_address(
+    peer: tuple[str, int], headers: CIMultiDictProxy[str], rule: ForwardedFor
+) -> tuple[str, int]:
     """Return the address and port of the client behind trusted proxies, or the peer's own if there are none.
 
     The header is read from its end, where the nearest proxy appends, skipping `hop_skips` entries. Raises WireError
@@ -39,7 +41,7 @@ def client_address(peer: tuple[str, int], headers: CIMultiDictProxy[str], rule: 
     """
     if not rule.authorized:
         return peer
-    trusted = is_within(peer[0], rule.authorized)
+    trusted = is_in_networks(peer[0], rule.authorized)
     values = headers.getall("X-Forwarded-For", [])
     if not values:
         if rule.rejects_absent:

@@ -16,25 +16,25 @@ ESCAPES_MAX: Final = 2_000_000
 
 The largest value that can be stored, 8 MiB, has fewer even if every character is written as `\\u4e2d`.
 """
-STRANGER_BYTES_MAX: Final = 512 << 10
-STRANGER_MARKS_MAX: Final = 25_000
+UNAUTHENTICATED_BYTES_MAX: Final = 512 << 10
+UNAUTHENTICATED_DELIMITERS_MAX: Final = 25_000
 """Limit on the strings and commas in an unauthenticated body.
 
 Together with the size limit, it ensures that the body blocks the event loop for a few milliseconds at most. The largest
 known bodies, signed login requests, have about 50.
 """
-STRANGER_FEW_MARKS: Final = 12_000
-STRANGER_BYTES_MAX_OF_MANY: Final = 256 << 10
-"""Size limit above `STRANGER_FEW_MARKS` entries. A number of over 19 digits takes 0.3 us, ten times the usual."""
-STRANGER_CONTAINERS_MAX: Final = 300
+UNAUTHENTICATED_DENSE_DELIMITERS: Final = 12_000
+UNAUTHENTICATED_DENSE_BYTES_MAX: Final = 256 << 10
+"""Size limit above `UNAUTHENTICATED_DENSE_DELIMITERS` entries. Numbers of over 19 digits take 0.3 us each (10x)."""
+UNAUTHENTICATED_CONTAINERS_MAX: Final = 300
 LONG_NUMBERS_MAX: Final = 1000
 """Limit on numbers with more than about 300 digits, such as RSA moduli.
 
 Python parses one in quadratic time, up to 0.1 ms. An unauthenticated body may not contain any.
 """
 
-_COUNTED_BYTES: Final = 2 << 20
-_PARTED_BYTES: Final = 64 << 10
+_COUNT_CHUNK_BYTES: Final = 2 << 20
+_SPLIT_CHUNK_BYTES: Final = 64 << 10
 _DIGITS: Final = bytes(ord("0") if byte in b"0123456789" else 0 for byte in range(256))
 _LONG: Final = b"0" * 320
 _STRIDE: Final = 31
@@ -44,17 +44,17 @@ _NO_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _STEPS: Final = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
 
-class TooMuch(Exception):
+class JSONLimitExceeded(Exception):
     """A body exceeds a limit, which the message names."""
 
 
-def look_at(body: bytes, limits: JSONLimits) -> Iterator[None]:
-    """Raise TooMuch if a body exceeds its limits. Invalid JSON may pass. Yields where the caller should pause.
+def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
+    """Raise JSONLimitExceeded if a body exceeds its limits. Invalid JSON may pass. Yields between slices.
 
     Strings are parsed only if a plain count exceeds a limit.
     """
     opened = quotes = commas = escapes = long = 0
-    for piece in _split_into_chunks(body, _COUNTED_BYTES):
+    for piece in _split_into_chunks(body, _COUNT_CHUNK_BYTES):
         opened += count(piece, b"[", limits.depth + 1) + count(piece, b"{", limits.depth + 1)
         quotes += count(piece, b'"', 2 * limits.strings + 1)
         commas += count(piece, b",", limits.entries + 1)
@@ -63,7 +63,7 @@ def look_at(body: bytes, limits: JSONLimits) -> Iterator[None]:
             escapes += count(piece, b"\\", ESCAPES_MAX + 1)
             yield
     if escapes > ESCAPES_MAX:
-        raise TooMuch(f"more than {ESCAPES_MAX} escapes")
+        raise JSONLimitExceeded(f"more than {ESCAPES_MAX} escapes")
     is_plain = (
         opened <= limits.depth
         and (quotes <= 2 * limits.strings or not limits.strings)
@@ -78,7 +78,7 @@ def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
     """Check the limits precisely, ignoring characters inside strings."""
     quotes = opened = commas = depth = long = 0
     is_escaped = is_inside = False
-    for whole in _split_into_chunks(body, _PARTED_BYTES):
+    for whole in _split_into_chunks(body, _SPLIT_CHUNK_BYTES):
         piece = whole[is_escaped:]
         is_escaped = bool((len(piece) - len(piece.rstrip(b"\\"))) % 2)
         piece = piece[: len(piece) - is_escaped]
@@ -92,29 +92,33 @@ def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
         steps = list(accumulate(map(_STEPS.__getitem__, outside.translate(None, _NO_BRACKETS)), initial=depth))
         depth = steps[-1]
         if max(steps) > limits.depth:
-            raise TooMuch(f"nested more than {limits.depth} deep")
+            raise JSONLimitExceeded(f"nested more than {limits.depth} deep")
         if quotes > 2 * limits.strings > 0:
-            raise TooMuch(f"more than {limits.strings} strings")
+            raise JSONLimitExceeded(f"more than {limits.strings} strings")
         if max(opened, commas) > limits.entries > 0:
-            raise TooMuch(f"more than {limits.entries} entries")
+            raise JSONLimitExceeded(f"more than {limits.entries} entries")
         if long > LONG_NUMBERS_MAX:
-            raise TooMuch(f"more than {LONG_NUMBERS_MAX} numbers of hundreds of digits")
+            raise JSONLimitExceeded(f"more than {LONG_NUMBERS_MAX} numbers of hundreds of digits")
         yield
 
 
-def require_small(body: bytes) -> None:
-    """Raise TooMuch unless an unauthenticated body is small. Delimiters inside strings count too."""
-    most = STRANGER_CONTAINERS_MAX + 1
+def check_unauthenticated_limits(body: bytes) -> None:
+    """Raise JSONLimitExceeded unless an unauthenticated body is small. Delimiters inside strings count too."""
+    most = UNAUTHENTICATED_CONTAINERS_MAX + 1
     if count(body, b"[", most) + count(body, b"{", most) >= most:
-        raise TooMuch(f"more than {STRANGER_CONTAINERS_MAX} objects and lists where no token is needed")
-    most = STRANGER_MARKS_MAX + 1
+        raise JSONLimitExceeded(
+            f"more than {UNAUTHENTICATED_CONTAINERS_MAX} objects and lists where no token is needed"
+        )
+    most = UNAUTHENTICATED_DELIMITERS_MAX + 1
     marks = count(body, b",", most) + count(body, b'"', 2 * most) // 2
     if marks >= most:
-        raise TooMuch(f"more than {STRANGER_MARKS_MAX} entries where no token is needed")
-    if marks > STRANGER_FEW_MARKS and len(body) > STRANGER_BYTES_MAX_OF_MANY:
-        raise TooMuch(f"more than {STRANGER_FEW_MARKS} entries in a large body where no token is needed")
+        raise JSONLimitExceeded(f"more than {UNAUTHENTICATED_DELIMITERS_MAX} entries where no token is needed")
+    if marks > UNAUTHENTICATED_DENSE_DELIMITERS and len(body) > UNAUTHENTICATED_DENSE_BYTES_MAX:
+        raise JSONLimitExceeded(
+            f"more than {UNAUTHENTICATED_DENSE_DELIMITERS} entries in a large body where no token is needed"
+        )
     if _count_long_numbers(body):
-        raise TooMuch("a number of hundreds of digits where no token is needed")
+        raise JSONLimitExceeded("a number of hundreds of digits where no token is needed")
 
 
 def _count_long_numbers(text: bytes) -> int:

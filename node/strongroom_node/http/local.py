@@ -5,12 +5,12 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.core.ceremonies import endpoints
-from strongroom_node.http.decode import read_query
+from strongroom_node.http.decode import parse_query
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import read_small_body
-from strongroom_node.http.forwarded_for import is_within
-from strongroom_node.http.response import of_json
-from strongroom_node.http.wire.head import Head
+from strongroom_node.http.fields import decode_small_body
+from strongroom_node.http.forwarded_for import is_in_networks
+from strongroom_node.http.response import build_json_response
+from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.errors import format_multierror
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse
@@ -34,11 +34,11 @@ _TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
-def health(core: "Core", head: Head, query: str) -> EncodedResponse:
+def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedResponse:
     """Handle `sys/health`: report this node's state with status codes that a load balancer can override."""
     if head.method not in {"GET", "HEAD"}:
         raise WireError(405, verbs=["GET", "HEAD"])
-    fields = read_query(query)
+    fields = parse_query(query)
     codes = {name: _read_status_code(fields, name, usual) for name, usual in _CODES.items()} if fields else _CODES
     standby_is_fine = _read_flag(fields, "standbyok") or _read_flag(fields, "perfstandbyok")
     state = core.health()
@@ -55,7 +55,7 @@ def health(core: "Core", head: Head, query: str) -> EncodedResponse:
         status = codes["standbycode"]
     else:
         status = codes["activecode"]
-    return of_json(state, status)
+    return build_json_response(state, status)
 
 
 def _read_status_code(fields: dict[str, Any], name: str, usual: int) -> int:
@@ -75,20 +75,20 @@ def _read_flag(fields: dict[str, Any], name: str) -> bool:
     return text in _TRUE
 
 
-def leader(core: "Core", head: Head, _query: str) -> EncodedResponse:
+def handle_leader(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
     """Handle `sys/leader`: report the active node."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
-    return of_json(core.leader())
+    return build_json_response(core.leader())
 
 
-def is_here(caller: str, own: object) -> bool:
+def is_local_client(caller: str, own: object) -> bool:
     """Return whether the client is on this machine. `own` is the connection's local socket address."""
     own_address = own[0] if isinstance(own, tuple) else caller  # a Unix socket is always local
-    return not caller or caller == own_address or is_within(caller, _LOOPBACK)
+    return not caller or caller == own_address or is_in_networks(caller, _LOOPBACK)
 
 
-def require_here(core: "Core", *, is_here: bool) -> None:
+def require_local_client(core: "Core", *, is_here: bool) -> None:
     """Raise WireError 403 if a remote client requests that an uninitialized node join a cluster.
 
     Such a node cannot check tokens, and it connects to whatever address it is given. An unauthenticated client could
@@ -98,7 +98,7 @@ def require_here(core: "Core", *, is_here: bool) -> None:
         raise WireError(403, "a node joins when told so on its own machine, or by retry_join in its configuration")
 
 
-async def join(core: "Core", head: Head, body: bytes) -> EncodedResponse:
+async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedResponse:
     """Handle `sys/storage/raft/join`: join this uninitialized node to a cluster."""
     if head.method not in {"POST", "PUT"}:
         raise WireError(405, verbs=["POST", "PUT"])
@@ -106,58 +106,60 @@ async def join(core: "Core", head: Head, body: bytes) -> EncodedResponse:
     if joining is None:
         raise WireError(400, "raft storage is not in use")
     was_member = core.keeper.is_initialized
-    answer = of_json(await joining.answer(read_small_body(body, head.headers.get("Content-Type", ""))))
-    return answer.adding({WARNING_HEADER: STAYS}) if was_member else answer
+    answer = build_json_response(await joining.answer(decode_small_body(body, head.headers.get("Content-Type", ""))))
+    return answer.adding({WARNING_HEADER: REMOTE_JOIN_DENIED}) if was_member else answer
 
 
-async def ceremony(core: "Core", head: Head, body: bytes, path: str, remote: tuple[str, int]) -> EncodedResponse:
+async def handle_ceremony(
+    core: "Core", head: RequestHead, body: bytes, path: str, remote: tuple[str, int]
+) -> EncodedResponse:
     """Handle the endpoints that work while sealed: initialization, unsealing and joining a cluster.
 
     Audit devices are available only after unsealing, so only the request with the final unseal key is audited.
     """
-    if path == JOIN:
-        return await join(core, head, body)
+    if path == JOIN_PATH:
+        return await handle_join(core, head, body)
     method = "GET" if head.method == "HEAD" else head.method
-    fields = read_small_body(body, head.headers.get("Content-Type", "")) if body else None
+    fields = decode_small_body(body, head.headers.get("Content-Type", "")) if body else None
     was_sealed = core.keeper.is_sealed
     result = await endpoints.answer(core.keeper, method, path, fields)
     if was_sealed and not core.keeper.is_sealed and core.parts.audit.is_enabled:
         opened = Request(Operation.UPDATE, path, id=random_uuid(), remote_address=remote[0], remote_port=remote[1])
         await core.parts.audit.request(opened)
         await core.parts.audit.response(opened, None, None)
-    return EncodedResponse(204) if result is None else of_json(result)
+    return EncodedResponse(204) if result is None else build_json_response(result)
 
 
-def refused(_core: "Core", _head: Head, _query: str) -> EncodedResponse:
+def reject_disabled_endpoint(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
     """Reject an unauthenticated rekey or root generation endpoint that this listener disables."""
     raise WireError(405, format_multierror("unsupported operation"))
 
 
-def in_flight(core: "Core", head: Head, _query: str) -> EncodedResponse:
+def handle_in_flight(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
     """Handle `sys/in-flight-req` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
-    return of_json(core.traffic.in_flight())
+    return build_json_response(core.traffic.in_flight())
 
 
-def metrics(core: "Core", head: Head, query: str) -> EncodedResponse:
+def handle_metrics(core: "Core", head: RequestHead, query: str) -> EncodedResponse:
     """Handle `sys/metrics` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
-    wanted = read_query(query).get("format", "")
+    wanted = parse_query(query).get("format", "")
     return core.parts.metrics.render(wanted if isinstance(wanted, str) else "", head.headers.get("Accept", ""))
 
 
-Local = Callable[["Core", Head, str], EncodedResponse]
+LocalHandler = Callable[["Core", RequestHead, str], EncodedResponse]
 
-ALWAYS: Final[dict[str, Local]] = {"sys/health": health, "sys/leader": leader}
+STATUS_HANDLERS: Final[dict[str, LocalHandler]] = {"sys/health": handle_health, "sys/leader": handle_leader}
 """Endpoints that every node serves itself, synchronously."""
 
-JOIN: Final = "sys/storage/raft/join"
-STAYS: Final = (
+JOIN_PATH: Final = "sys/storage/raft/join"
+REMOTE_JOIN_DENIED: Final = (
     "this node belonged to a cluster already and stays in it, nothing was changed; to join another one it needs an"
     " empty storage folder"
 )
-CEREMONIES: Final = endpoints.LOCAL_PATHS | {JOIN}
-REKEYS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/rekey"))
-ROOT_GENERATIONS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/generate-root/"))
+CEREMONY_PATHS: Final = endpoints.LOCAL_PATHS | {JOIN_PATH}
+REKEY_PATHS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/rekey"))
+GENERATE_ROOT_PATHS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/generate-root/"))

@@ -11,9 +11,9 @@ from strongroom_node.core.cluster.interface import Peers
 from strongroom_node.ha.cluster import FOR_ALL
 from strongroom_node.ha.gateway import KIND, LEAD
 from strongroom_node.ha.wire import WireInvalid, decode_request, encode_answer
-from strongroom_node.http.deferred_body import leave
-from strongroom_node.http.error_response import answer_to
-from strongroom_node.http.response import of_response
+from strongroom_node.http.deferred_body import defer_forwarded_body
+from strongroom_node.http.error_response import build_exception_response
+from strongroom_node.http.response import encode_response
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse
@@ -62,7 +62,7 @@ class PeerRequests:
         index = 0
         try:
             if forwarded.header.get(KIND) == "request":
-                request = decode_request(forwarded.payload, leave)
+                request = decode_request(forwarded.payload, defer_forwarded_body)
                 request.lead = _parse_term(forwarded.header.get(LEAD, "0"), request.id)
                 answer = await self._handle_request(request)
                 index = request.index
@@ -71,14 +71,14 @@ class PeerRequests:
         except (ForwardRefused, ForwardUnknown):
             raise
         except WireInvalid as error:
-            answer = answer_to(BadRequest(str(error)))
+            answer = build_exception_response(BadRequest(str(error)))
         except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
-            answer = answer_to(error)
+            answer = build_exception_response(error)
         return encode_answer(answer, index)
 
     async def _handle_request(self, request: Request) -> EncodedResponse:
         try:
-            return of_response(request.id, await self._core.traffic.handle_forwarded(request))
+            return encode_response(request.id, await self._core.traffic.handle_forwarded(request))
         except CommitUnknown as error:
             if request.lead:
                 raise ForwardUnknown(str(error)) from error
@@ -110,7 +110,7 @@ class PeerRequests:
         if operation is None or path not in endpoints.PATHS or path in endpoints.LOCAL_PATHS:
             raise BadRequest("a ceremony of no known kind was forwarded")
         request = Request(operation, path, fields or {}, random_uuid())
-        return of_response(request.id, await self._core.traffic.handle_forwarded(request))
+        return encode_response(request.id, await self._core.traffic.handle_forwarded(request))
 
 
 def _parse_term(told: str, request_id: str) -> int:

@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.http.errors import error_body
-from strongroom_node.http.static_headers import ALWAYS, Fixed, header_line
+from strongroom_node.http.errors import encode_error_body
+from strongroom_node.http.static_headers import DEFAULT_HEADERS, StaticHeaders, format_header_line
 from strongroom_node.sdk.envelope import envelope
 from strongroom_node.sdk.errors import Internal
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -18,7 +18,7 @@ _BODILESS: Final = frozenset({204, 304})
 _ENCODER: Final = msgspec.json.Encoder()
 
 
-def of_response(request_id: str, response: Response | None) -> EncodedResponse:
+def encode_response(request_id: str, response: Response | None) -> EncodedResponse:
     """Convert the core's response to an HTTP response. Raises Internal for a streaming response."""
     if response is None:
         return EncodedResponse(204)
@@ -34,14 +34,16 @@ def of_response(request_id: str, response: Response | None) -> EncodedResponse:
     return EncodedResponse(status, _ENCODER.encode(envelope(request_id, response)), headers=headers)
 
 
-def of_json(value: object, status: int = 200) -> EncodedResponse:
+def build_json_response(value: object, status: int = 200) -> EncodedResponse:
     """Build a response from a JSON value, without Vault's envelope."""
     return EncodedResponse(status, _ENCODER.encode(value))
 
 
-def of_errors(status: int, messages: tuple[str, ...], headers: Mapping[str, str] | None = None) -> EncodedResponse:
+def build_error_response(
+    status: int, messages: tuple[str, ...], headers: Mapping[str, str] | None = None
+) -> EncodedResponse:
     """Build an error response."""
-    return EncodedResponse(status, error_body(messages), headers=headers or None)
+    return EncodedResponse(status, encode_error_body(messages), headers=headers or None)
 
 
 @lru_cache(maxsize=512)
@@ -74,21 +76,28 @@ class DateLine:
         return self._line
 
 
-def wire_start(answer: EncodedResponse, fixed: Fixed, date: bytes, *, closes: bool) -> bytes:
+def serialize_head(answer: EncodedResponse, fixed: StaticHeaders, date: bytes, *, closes: bool) -> bytes:
     """Serialize the status line and headers, up to but excluding the header that frames the body."""
     start = _format_head_prefix(answer.status, answer.content_type, fixed.lines, closes) + date
     headers = answer.headers
     if headers:
         chosen = fixed.chosen
-        start += "".join([header_line(n, value) for n, value in headers.items() if n.lower() not in chosen]).encode()
+        start += "".join(
+            [format_header_line(n, value) for n, value in headers.items() if n.lower() not in chosen]
+        ).encode()
     return start
 
 
-def wire(
-    answer: EncodedResponse, fixed: Fixed = ALWAYS, date: bytes = b"", *, closes: bool = False, is_head: bool = False
+def serialize_response(
+    answer: EncodedResponse,
+    fixed: StaticHeaders = DEFAULT_HEADERS,
+    date: bytes = b"",
+    *,
+    closes: bool = False,
+    is_head: bool = False,
 ) -> bytes:
     """Serialize a response. `date` is a complete header line. Invalid headers are omitted."""
-    start = wire_start(answer, fixed, date, closes=closes)
+    start = serialize_head(answer, fixed, date, closes=closes)
     body = answer.body
     if answer.status in _BODILESS:
         return start + b"\r\n"

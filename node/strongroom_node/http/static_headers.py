@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from strongroom_node.http.settings import ListenerSettings
 
-_ALWAYS: Final = {
+_BUILTIN_HEADERS: Final = {
     "Cache-Control": "no-store",
     "Strict-Transport-Security": "max-age=31536000; includeSubDomains",
 }
@@ -16,14 +16,14 @@ _FRAMING: Final = frozenset({"connection", "content-length", "content-type", "da
 _LINE: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+: [^\x00-\x08\x0a-\x1f\x7f\ud800-\udfff]*")
 
 
-class Fixed(NamedTuple):
+class StaticHeaders(NamedTuple):
     """The header lines for all responses with one status. The names in `chosen` override a response's own headers."""
 
     lines: str
     chosen: frozenset[str] = frozenset()
 
 
-class FixedLines(dict[int, Fixed]):
+class StaticHeaderCache(dict[int, StaticHeaders]):
     """A cache of header lines by status, filled on first use."""
 
     def __init__(self, settings: ListenerSettings) -> None:
@@ -32,7 +32,7 @@ class FixedLines(dict[int, Fixed]):
         own = {"X-Vault-Hostname": settings.hostname, "X-Vault-Raft-Node-ID": settings.raft_node_id}
         self._own = {name: value for name, value in own.items() if value}
 
-    def __missing__(self, status: int) -> Fixed:
+    def __missing__(self, status: int) -> StaticHeaders:
         """Build and cache the header lines for `status`."""
         custom = self._custom
         layers = (
@@ -41,21 +41,23 @@ class FixedLines(dict[int, Fixed]):
             custom.get(str(status), {}),
             self._own,
         )
-        found = self[status] = Fixed(fixed_lines(*layers), frozenset(name.lower() for one in layers for name in one))
+        found = self[status] = StaticHeaders(
+            format_static_headers(*layers), frozenset(name.lower() for one in layers for name in one)
+        )
         return found
 
 
-def fixed_lines(*layers: Mapping[str, str]) -> str:
+def format_static_headers(*layers: Mapping[str, str]) -> str:
     """Format the built-in headers, overridden and extended by each layer in order. Names are case-insensitive."""
-    found = {name.lower(): (name, value) for layer in (_ALWAYS, *layers) for name, value in layer.items()}
-    return "".join(header_line(name, value) for name, value in found.values())
+    found = {name.lower(): (name, value) for layer in (_BUILTIN_HEADERS, *layers) for name, value in layer.items()}
+    return "".join(format_header_line(name, value) for name, value in found.values())
 
 
-def header_line(name: str, value: str) -> str:
+def format_header_line(name: str, value: str) -> str:
     """Format a header line. Return an empty string for an invalid header or a framing header."""
     line = f"{name}: {value}"
     return f"{line}\r\n" if _LINE.fullmatch(line) is not None and name.lower() not in _FRAMING else ""
 
 
-ALWAYS: Final = Fixed(fixed_lines())
+DEFAULT_HEADERS: Final = StaticHeaders(format_static_headers())
 """The header lines of a listener without custom headers."""

@@ -5,28 +5,28 @@ import struct
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.http.response import wire_start
-from strongroom_node.http.server.transfer_rate import Pace
+from strongroom_node.http.response import serialize_head
+from strongroom_node.http.server.transfer_rate import TransferRate
 from strongroom_node.http.wire import states
-from strongroom_node.http.wire.head import Head
+from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.response import ChunkedBody, EncodedResponse, Stream
 
 if TYPE_CHECKING:
-    from strongroom_node.http.server.connection import Connection
+    from strongroom_node.http.server.connection import HTTPConnection
     from strongroom_node.http.server.listener import Listener
 
-MAKING_SECONDS_MAX: Final = 120.0
+CHUNK_TIMEOUT_SECONDS: Final = 120.0
 """Timeout for producing one chunk: far longer than a busy disk takes to read it."""
 
 _NO_LINGER: Final = struct.pack("ii", 1, 0)
 _LAST_CHUNK: Final = b"0\r\n\r\n"
 
 
-class _ClientGone(Exception):
+class _ClientDisconnected(Exception):
     """The client disconnected during the response."""
 
 
-async def begun(stream: Stream, headers: Mapping[str, str]) -> EncodedResponse:
+async def start_stream(stream: Stream, headers: Mapping[str, str]) -> EncodedResponse:
     """Build a streaming response with its first chunk, so that an early failure still gets a normal error response."""
     pieces = aiter(stream.pieces)
     try:
@@ -34,10 +34,10 @@ async def begun(stream: Stream, headers: Mapping[str, str]) -> EncodedResponse:
     except BaseException:
         stream.pieces.close()
         raise
-    return EncodedResponse(200, first, stream.content_type, headers or None, _Rest(stream.pieces, pieces))
+    return EncodedResponse(200, first, stream.content_type, headers or None, _RemainingChunks(stream.pieces, pieces))
 
 
-class _Rest:
+class _RemainingChunks:
     """The chunks after the first."""
 
     def __init__(self, whole: ChunkedBody, rest: AsyncIterator[bytes]) -> None:
@@ -50,9 +50,9 @@ class _Rest:
         self._whole.close()
 
 
-async def send(
-    connection: "Connection",
-    head: Head,
+async def send_stream(
+    connection: "HTTPConnection",
+    head: RequestHead,
     answer: EncodedResponse,
     pieces: ChunkedBody,
     listener: "Listener",
@@ -68,15 +68,15 @@ async def send(
     except BaseException as error:
         connection.state = states.CLOSED[connection.state]
         _reset_connection(connection.transport)
-        if isinstance(error, _ClientGone):
+        if isinstance(error, _ClientDisconnected):
             return False
         raise
     return True
 
 
 async def _write_chunks(
-    connection: "Connection",
-    head: Head,
+    connection: "HTTPConnection",
+    head: RequestHead,
     answer: EncodedResponse,
     pieces: ChunkedBody,
     listener: "Listener",
@@ -87,9 +87,9 @@ async def _write_chunks(
     chunked = head.knows_chunks
     framing = b"Transfer-Encoding: chunked\r\n\r\n" if chunked else b"\r\n"
     transport, loop = connection.transport, listener.loop
-    pace = Pace(loop.time(), listener.settings.timeouts.write)
+    pace = TransferRate(loop.time(), listener.settings.timeouts.write)
     try:
-        start = wire_start(answer, listener.fixed[answer.status], listener.date(), closes=closes) + framing
+        start = serialize_head(answer, listener.fixed[answer.status], listener.date(), closes=closes) + framing
         if head.method == "HEAD":
             transport.write(start)
             return
@@ -97,17 +97,17 @@ async def _write_chunks(
         rest = aiter(pieces)
         while True:
             connection.deadline = pace.deadline(loop.time())
-            while connection.stalled is not None and connection.state is not states.GONE:
+            while connection.stalled is not None and connection.state is not states.DISCONNECTED:
                 await connection.stalled.wait()
             _require_client(connection)
             pace.pause(loop.time())
-            connection.deadline = loop.time() + MAKING_SECONDS_MAX
+            connection.deadline = loop.time() + CHUNK_TIMEOUT_SECONDS
             piece = await anext(rest, None)
             pace.resume(loop.time())
             _require_client(connection)
             if piece is None or (not piece and listener.is_draining):
                 break
-            pace.move(len(piece))
+            pace.record_bytes(len(piece))
             transport.write(_frame_chunk(piece, chunked=chunked))
         if chunked:
             transport.write(_LAST_CHUNK)
@@ -116,9 +116,9 @@ async def _write_chunks(
         pieces.close()
 
 
-def _require_client(connection: "Connection") -> None:
-    if connection.state is states.GONE:
-        raise _ClientGone
+def _require_client(connection: "HTTPConnection") -> None:
+    if connection.state is states.DISCONNECTED:
+        raise _ClientDisconnected
 
 
 def _reset_connection(transport: Any) -> None:

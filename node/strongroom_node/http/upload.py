@@ -5,39 +5,41 @@ from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.server.transfer_rate import Pace
-from strongroom_node.http.wire.body import ChunkedBody, SizedBody
-from strongroom_node.http.wire.head import Head
+from strongroom_node.http.server.transfer_rate import TransferRate
+from strongroom_node.http.wire.body import ChunkedBodyParser, SizedBodyParser
+from strongroom_node.http.wire.head import RequestHead
 
-PATHS: Final = frozenset({"/v1/sys/storage/raft/snapshot", "/v1/sys/storage/raft/snapshot-force"})
+UPLOAD_PATHS: Final = frozenset({"/v1/sys/storage/raft/snapshot", "/v1/sys/storage/raft/snapshot-force"})
 """The paths that accept a body of any size. Only these exact spellings qualify; others have the normal size limit."""
 
 _METHODS: Final = frozenset({"POST", "PUT"})
 
 
-def is_upload(head: Head) -> bool:
+def is_upload(head: RequestHead) -> bool:
     """Return whether a request's body is streamed to its handler."""
-    return head.length != 0 and head.method in _METHODS and head.target.partition("?")[0] in PATHS
+    return head.length != 0 and head.method in _METHODS and head.target.partition("?")[0] in UPLOAD_PATHS
 
 
-class Incoming:
+class IncomingUpload:
     """An upload in progress. `taken` is called whenever the consumer has read a chunk.
 
     `invite` is called once, when the consumer starts reading, if the client is waiting for `100 Continue`.
     """
 
-    def __init__(self, head: Head, pace: Pace, invite: Callable[[], None], taken: Callable[[], None]) -> None:
+    def __init__(
+        self, head: RequestHead, pace: TransferRate, invite: Callable[[], None], taken: Callable[[], None]
+    ) -> None:
         self.length = head.length
         self.pace = pace
         self.is_whole = False
-        self._framing = ChunkedBody(0) if head.length is None else SizedBody(head.length)
+        self._framing = ChunkedBodyParser(0) if head.length is None else SizedBodyParser(head.length)
         self._invite = invite if head.expects_continue else None
         self._taken = taken
         self._error: WireError | None = None
         self._arrived: asyncio.Future[None] | None = None
 
     @property
-    def waiting(self) -> int:
+    def buffered_bytes(self) -> int:
         """Return the number of bytes received but not yet consumed."""
         return self._framing.size
 
@@ -51,7 +53,7 @@ class Incoming:
         except WireError as error:
             self.fail(error)
             return None
-        self.pace.move(self._framing.size - before)
+        self.pace.record_bytes(self._framing.size - before)
         self.is_whole = end is not None
         self._wake_consumer()
         return end
@@ -71,7 +73,7 @@ class Incoming:
             if self._error is not None:
                 raise self._error
             if self._framing.size:
-                data = self._framing.release()
+                data = self._framing.take_received()
                 self._taken()
                 yield data
             elif self.is_whole:

@@ -11,7 +11,7 @@ import structlog
 
 from strongroom_cluster.forwarding.outcome import Answer as Reply
 from strongroom_cluster.forwarding.outcome import Forwarded
-from strongroom_node.assembly import make_core
+from strongroom_node.assembly import create_core
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.reload import plan_reload
@@ -22,7 +22,7 @@ from strongroom_node.core.development import make_development
 from strongroom_node.core.host import Host
 from strongroom_node.http.peers import PeerRequests
 from strongroom_node.http.responder import CoreResponder
-from strongroom_node.http.server.acceptor import ARRIVING_SHARE
+from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
@@ -76,7 +76,9 @@ class Node:
         self.is_locked = False
         self.listeners: list[Listener] = []
         files = hardening.raise_file_limit() // max(len(self.config.listeners), 1)
-        self._connections_max = min(CONNECTIONS_MAX, files * ARRIVING_SHARE // (ARRIVING_SHARE + 1))
+        self._connections_max = min(
+            CONNECTIONS_MAX, files * PENDING_CONNECTIONS_DIVISOR // (PENDING_CONNECTIONS_DIVISOR + 1)
+        )
         self.metrics = Metrics(metrics_settings(self.config), cluster=self._read_cluster_name, pids=self._list_pids)
         seal, old_seal = make_seals(self.config.seals, self.metrics)
         self.folder = storage_folder(self.config)
@@ -86,7 +88,7 @@ class Node:
         workers = spare_cores() if self.config.workers < 0 else self.config.workers
         board = Board.make() if workers and shared is not None else None
         config = core_config(self.config, options, root_token)
-        self.core = make_core(
+        self.core = create_core(
             opened.store, seal, config, old_seal=old_seal, host=self._build_host(board), make_side=opened.make_side
         )
         self._peers = PeerRequests(self.core)
@@ -271,11 +273,11 @@ class Node:
             before = listener.settings
             try:
                 keep_first(config)
-                listener.apply(self._merge_reloadable_settings(before, config))
-                listener.reload()
+                listener.apply_settings(self._merge_reloadable_settings(before, config))
+                listener.reload_certificates()
             except TLSInvalid as error:
                 is_good = False
-                listener.apply(before)
+                listener.apply_settings(before)
                 _log.error("certificate was not reloaded", listener=listener.settings.label, reason=str(error))
         log_unusable_certificates(self.listeners, self.core.now())
         self._renew_workers()

@@ -20,14 +20,14 @@ OPTIONS_MAX = 32
 OPTION_CHARACTERS_MAX = 4096
 
 
-async def devices(engine: "SystemEngine", _request: Request) -> Response:
+async def list_devices(engine: "SystemEngine", _request: Request) -> Response:
     """List the enabled audit devices."""
     return Response(
         data={path: _describe_device(device) for path, device in engine.core.auditing.table.all().items()}, flat=True
     )
 
 
-async def enable(engine: "SystemEngine", request: Request) -> None:
+async def enable_device(engine: "SystemEngine", request: Request) -> None:
     """Enable an audit device, provided that this node can open it."""
     options: dict[str, str] = request.get("options") or {}
     if len(options) > OPTIONS_MAX or any(len(value) > OPTION_CHARACTERS_MAX for value in options.values()):
@@ -42,12 +42,12 @@ async def enable(engine: "SystemEngine", request: Request) -> None:
     await engine.core.auditing.enable(device)
 
 
-async def disable(engine: "SystemEngine", request: Request) -> None:
+async def disable_device(engine: "SystemEngine", request: Request) -> None:
     """Disable an audit device, even a failed one. An unknown path is not an error."""
     await engine.core.auditing.disable(_parse_device_path(request))
 
 
-async def hash_text(engine: "SystemEngine", request: Request) -> Response:
+async def hash_input(engine: "SystemEngine", request: Request) -> Response:
     """Return the HMAC of the input as the device would record it."""
     path, text = _parse_device_path(request), request.get("input", "")
     if not text:
@@ -58,13 +58,13 @@ async def hash_text(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"hash": found}, flat=True)
 
 
-async def chains(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_chains(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the audit hash chains with their latest anchors."""
     known = engine.core.auditing.anchors.chains()
     return listing(list(known), {chain: _describe_anchor(anchor) for chain, anchor in known.items()})
 
 
-async def chain(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_chain(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the anchors of one chain: the latest of each day."""
     links = engine.core.auditing.anchors.of(request.get("chain"))
     return Response(data={"links": [_describe_anchor(anchor) for anchor in links]}) if links else None
@@ -100,7 +100,7 @@ def _describe_anchor(anchor: "Anchor") -> dict[str, Any]:
 _PATH = {"path": MountPath("Name of the device.")}
 
 PATHS = (
-    Path("audit", read=devices, sudo=True, help="List the audit devices."),
+    Path("audit", read=list_devices, sudo=True, help="List the audit devices."),
     Path(
         "audit/{path+}",
         fields={
@@ -110,18 +110,18 @@ PATHS = (
             "options": KeyValue("Options of the device."),
             "local": Bool("Keep the device out of replication."),
         },
-        update=enable,
-        delete=disable,
+        update=enable_device,
+        delete=disable_device,
         sudo=True,
         help="Enable or disable an audit device.",
     ),
     Path(
         "audit-hash/{path+}",
         fields={**_PATH, "input": Text("The text to hash.", secret=True, max_length=BULK_LENGTH_MAX)},
-        update=hash_text,
+        update=hash_input,
         where=Where.ANY,
         help="Hash a text as an audit device does, to find it in its log.",
     ),
-    Path("audit-chains", list=chains, help="List the chains of audit records, as far as the cluster knows."),
-    Path("audit-chains/{chain}", read=chain, help="Known links of a chain, to verify a log with."),
+    Path("audit-chains", list=list_chains, help="List the chains of audit records, as far as the cluster knows."),
+    Path("audit-chains/{chain}", read=read_chain, help="Known links of a chain, to verify a log with."),
 )

@@ -7,7 +7,12 @@ from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.mount_entries import ENABLE_FIELDS, describe, new_mount, warn_of_ineffective_settings
+from strongroom_node.system.mount_entries import (
+    ENABLE_FIELDS,
+    build_mount_entry,
+    describe_mount,
+    warn_of_ineffective_settings,
+)
 from strongroom_node.system.mounts import declare_auth_tune
 
 if TYPE_CHECKING:
@@ -17,7 +22,7 @@ if TYPE_CHECKING:
 async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
     """List the auth methods by their path below `auth/`."""
     mounts = engine.parts.mounts.all()
-    data = {path[len("auth/") :]: describe(mount) for path, mount in sorted(mounts.items()) if mount.is_auth}
+    data = {path[len("auth/") :]: describe_mount(mount) for path, mount in sorted(mounts.items()) if mount.is_auth}
     return Response(data=data, flat=True)
 
 
@@ -27,19 +32,19 @@ async def read_method(engine: "SystemEngine", request: Request) -> Response:
     mount = engine.parts.mounts.get("auth/" + path)
     if mount is None:
         raise BadRequest(f"No auth engine at {path}")
-    return Response(data=describe(mount), flat=True)
+    return Response(data=describe_mount(mount), flat=True)
 
 
-async def enable(engine: "SystemEngine", request: Request) -> Response | None:
+async def enable_method(engine: "SystemEngine", request: Request) -> Response | None:
     """Mount an auth method."""
     if request.get("type") == "token":
         raise BadRequest("token credential backend cannot be instantiated")
-    mount = new_mount(engine.parts, request.get("path"), request.fields, is_auth=True)
+    mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=True)
     await engine.core.moves.enable(mount)
     return warn_of_ineffective_settings(engine.parts, mount, request.fields)
 
 
-async def disable(engine: "SystemEngine", request: Request) -> None:
+async def disable_method(engine: "SystemEngine", request: Request) -> None:
     """Revoke the tokens that an auth method issued, delete its data and unmount it."""
     path = request.get("path") + "/"
     if path == "token/":
@@ -60,8 +65,8 @@ PATHS = (
             "token_type": Text("Kind of tokens."),
         },
         read=read_method,
-        update=enable,
-        delete=disable,
+        update=enable_method,
+        delete=disable_method,
         sudo=True,
         help="Enable, read or disable an auth method.",
     ),

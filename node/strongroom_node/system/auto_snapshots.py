@@ -9,16 +9,16 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_node.system.snapshots import archives_of
+from strongroom_node.system.snapshots import require_snapshot_support
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-_GIVEN = ("retain", "path_prefix", "file_prefix", "storage_type", "local_max_space")
+_CONFIG_FIELDS = ("retain", "path_prefix", "file_prefix", "storage_type", "local_max_space")
 
 
 def _get_schedules(engine: "SystemEngine") -> AutoSnapshots:
-    return archives_of(engine).auto_snapshots
+    return require_snapshot_support(engine).auto_snapshots
 
 
 async def list_configs(engine: "SystemEngine", _request: Request) -> Response | None:
@@ -31,12 +31,12 @@ async def read_config(engine: "SystemEngine", request: Request) -> Response | No
     schedule = _get_schedules(engine).schedule(str(request.get("name")))
     if schedule is None:
         return None
-    return Response(data={"interval": schedule.interval, **{name: getattr(schedule, name) for name in _GIVEN}})
+    return Response(data={"interval": schedule.interval, **{name: getattr(schedule, name) for name in _CONFIG_FIELDS}})
 
 
 async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Create or update a snapshot schedule."""
-    changes: dict[str, Any] = {name: request.get(name) for name in _GIVEN if request.has(name)}
+    changes: dict[str, Any] = {name: request.get(name) for name in _CONFIG_FIELDS if request.has(name)}
     if request.has("interval"):
         changes["interval"] = int(request.get("interval"))
     if not changes:

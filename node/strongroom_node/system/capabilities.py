@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 PATHS_MAX = 1000
 """Maximum paths per request. A lookup takes microseconds, or half a millisecond with hundreds of wildcard rules."""
 
-SLICE = 32
+PATHS_PER_SLICE = 32
 """Paths looked up between yields to the event loop."""
 
 
-async def of_token(engine: "SystemEngine", request: Request) -> Response:
+async def read_token_capabilities(engine: "SystemEngine", request: Request) -> Response:
     """Return the capabilities of the token in the request body."""
     paths = _parse_paths(request)
     token = request.get("token", "")
@@ -34,7 +34,7 @@ async def of_token(engine: "SystemEngine", request: Request) -> Response:
     return await _build_response(engine, entry, paths)
 
 
-async def of_accessor(engine: "SystemEngine", request: Request) -> Response:
+async def read_accessor_capabilities(engine: "SystemEngine", request: Request) -> Response:
     """Return the capabilities of the token with the given accessor."""
     paths = _parse_paths(request)
     entry = engine.parts.tokens.lookup_accessor(request.get("accessor", ""))
@@ -43,7 +43,7 @@ async def of_accessor(engine: "SystemEngine", request: Request) -> Response:
     return await _build_response(engine, entry, paths)
 
 
-async def of_self(engine: "SystemEngine", request: Request) -> Response:
+async def read_self_capabilities(engine: "SystemEngine", request: Request) -> Response:
     """Return the capabilities of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
@@ -66,7 +66,7 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
     data: dict[str, Any] = {}
     for number, path in enumerate(paths, 1):
         data[path] = _look_up_capabilities(parts, acl, path.removeprefix("/"))
-        if number % SLICE == 0:
+        if number % PATHS_PER_SLICE == 0:
             await asyncio.sleep(0)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]
@@ -88,14 +88,14 @@ PATHS = (
     Path(
         "capabilities",
         fields={**_PATHS_FIELDS, "token": Text("The token asked about.", secret=True)},
-        update=of_token,
+        update=read_token_capabilities,
         where=Where.ANY,
         help="List what a token may do on the given paths.",
     ),
     Path(
         "capabilities-accessor",
         fields={**_PATHS_FIELDS, "accessor": Text("Accessor of the token asked about.")},
-        update=of_accessor,
+        update=read_accessor_capabilities,
         where=Where.ANY,
         help="List what the token of an accessor may do on the given paths.",
     ),
@@ -106,7 +106,7 @@ PATHS = (
             "token": Text("Not used.", secret=True),
             "namespace": Unsupported("only the root namespace exists.", default="root"),
         },
-        update=of_self,
+        update=read_self_capabilities,
         where=Where.ANY,
         help="List what the asking token may do on the given paths.",
     ),

@@ -16,7 +16,7 @@ from strongroom_node.sdk.response import Response
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-KEPT_SECRET: Final = frozenset(
+SECRET_FIELDS: Final = frozenset(
     {"key", "keys", "keys_base64", "otp", "encoded_token", "encoded_root_token", "token"}  # hidden from log readers
 )
 """Fields that hold key shares or could reveal a root token. Audit records omit them, even as HMACs."""
@@ -48,7 +48,7 @@ _WITH_TOKEN: Final = {
 }
 
 
-async def _is_entitled(engine: "SystemEngine", request: Request) -> bool:
+async def _is_authorized(engine: "SystemEngine", request: Request) -> bool:
     """Return whether a token authorizes the request. Most callers of the unauthenticated paths have none."""
     if request.declaration is not None and not request.declaration.unauthenticated:
         return True
@@ -65,7 +65,7 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
         answer = await endpoints.answer(
-            engine.core.keeper, method, endpoint, body, is_entitled=await _is_entitled(engine, request)
+            engine.core.keeper, method, endpoint, body, is_entitled=await _is_authorized(engine, request)
         )
         return None if answer is None else Response(data=answer, flat=True)
 
@@ -85,7 +85,7 @@ def _declare_path(endpoint: str, pattern: str, help_text: str, *, is_open: bool)
         scan=_create_handler(endpoint, "SCAN"),
         unauthenticated=is_open,
         arbitrary=True,
-        unrecorded=KEPT_SECRET,
+        unrecorded=SECRET_FIELDS,
         where=Where.ACTIVE,
         help=help_text,
     )

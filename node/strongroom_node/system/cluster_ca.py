@@ -7,15 +7,15 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_node.system.raft import cluster_of
+from strongroom_node.system.raft import require_raft_cluster
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def read(engine: "SystemEngine", _request: Request) -> Response:
+async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response:
     """Return the trusted CAs, oldest first, and the members that do not yet use a certificate from the latest."""
-    cluster = cluster_of(engine)
+    cluster = require_raft_cluster(engine)
     authorities = cluster.authority.all
     newest = authorities[-1].name
     shown = [
@@ -26,16 +26,16 @@ async def read(engine: "SystemEngine", _request: Request) -> Response:
     return Response(data={"authorities": shown, "waiting_for": waiting})
 
 
-async def follow(engine: "SystemEngine", _request: Request) -> None:
+async def rotate_cluster_ca(engine: "SystemEngine", _request: Request) -> None:
     """Rotate the CA. Older CAs are retired once every member has a certificate from the new one."""
-    await cluster_of(engine).authority.replace()
+    await require_raft_cluster(engine).authority.replace()
 
 
 PATHS = (
     Path(
         "storage/raft/authority",
-        read=read,
-        update=follow,
+        read=read_cluster_ca,
+        update=rotate_cluster_ca,
         sudo=True,
         where=Where.ACTIVE,
         help="The authority behind the cluster port's certificates. A write replaces it, as a rekey does.",

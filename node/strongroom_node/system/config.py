@@ -89,12 +89,12 @@ async def delete_ui_header(engine: "SystemEngine", request: Request) -> None:
     await engine.parts.settings.set("ui-headers", request.get("header"), None)
 
 
-async def list_audited(engine: "SystemEngine", _request: Request) -> Response:
+async def list_audited_headers(engine: "SystemEngine", _request: Request) -> Response:
     """Return the request headers that are included in audit records."""
     return Response(data={"headers": engine.parts.settings.read("audited-headers")}, flat=True)
 
 
-async def read_audited(engine: "SystemEngine", request: Request) -> Response:
+async def read_audited_header(engine: "SystemEngine", request: Request) -> Response:
     """Return the settings of an audited request header."""
     name = request.get("header")
     found: Any = engine.parts.settings.read("audited-headers").get(name.lower())
@@ -103,23 +103,23 @@ async def read_audited(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={name: found}, flat=True)
 
 
-async def write_audited(engine: "SystemEngine", request: Request) -> None:
+async def write_audited_header(engine: "SystemEngine", request: Request) -> None:
     """Enable auditing of a request header."""
     entry = {"hmac": bool(request.get("hmac", False))}
     await engine.parts.settings.set("audited-headers", request.get("header").lower(), entry)
 
 
-async def delete_audited(engine: "SystemEngine", request: Request) -> None:
+async def delete_audited_header(engine: "SystemEngine", request: Request) -> None:
     """Disable auditing of a request header."""
     await engine.parts.settings.set("audited-headers", request.get("header"), None)
 
 
-async def sanitized(engine: "SystemEngine", _request: Request) -> Response:
+async def read_sanitized_config(engine: "SystemEngine", _request: Request) -> Response:
     """Return the server configuration without its secrets."""
     return Response(data=engine.parts.config.sanitized)
 
 
-async def reload(engine: "SystemEngine", request: Request) -> None:
+async def reload_subsystem(engine: "SystemEngine", request: Request) -> None:
     """Reload a subsystem's files."""
     if not await engine.core.host.reload(request.get("subsystem")):
         raise NotFound("unknown subsystem")
@@ -156,26 +156,31 @@ PATHS = (
         sudo=True,
         help="Custom headers of UI answers.",
     ),
-    Path("config/auditing/request-headers", read=list_audited, sudo=True, help="List the audited request headers."),
+    Path(
+        "config/auditing/request-headers",
+        read=list_audited_headers,
+        sudo=True,
+        help="List the audited request headers.",
+    ),
     Path(
         "config/auditing/request-headers/{header}",
         fields={**_HEADER, "hmac": Bool("Show the value as an HMAC only.", default=False)},
-        read=read_audited,
-        update=write_audited,
-        delete=delete_audited,
+        read=read_audited_header,
+        update=write_audited_header,
+        delete=delete_audited_header,
         sudo=True,
         help="Request headers that audit records show.",
     ),
     Path(
         "config/state/sanitized",
-        read=sanitized,
+        read=read_sanitized_config,
         where=Where.OWN,
         help="Show the configuration of this node without secrets.",
     ),
     Path(
         "config/reload/{subsystem}",
         fields={"subsystem": Text("What to reload, such as license.")},
-        update=reload,
+        update=reload_subsystem,
         sudo=True,
         where=Where.OWN,
         help="Read a subsystem's configuration again.",

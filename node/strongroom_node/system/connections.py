@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def connections(engine: "SystemEngine", _request: Request) -> Response:
+async def list_connections(engine: "SystemEngine", _request: Request) -> Response:
     """Return the state of each external system, and the numbers of requests and leases that wait for it."""
     found = engine.parts.connections.configured(engine.parts.router)
     return Response(data={"connections": [await _describe_connection(engine, each) for each in found]})
@@ -37,7 +37,7 @@ async def _describe_connection(engine: "SystemEngine", found: Configured) -> dic
 PATHS = (
     Path(
         "connections",
-        read=connections,
+        read=list_connections,
         where=Where.ACTIVE,
         answer={"connections": AnyValue("The systems, in the order of their mounts.")},
         help="Show the systems outside that engines speak to.",

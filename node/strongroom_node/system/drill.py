@@ -19,7 +19,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_node.system.mount_entries import new_mount
+from strongroom_node.system.mount_entries import build_mount_entry
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -62,7 +62,9 @@ async def start_drill(engine: "SystemEngine", request: Request) -> Response:
     if kind == "silence" and not SILENCE_SECONDS_MIN <= seconds <= SILENCE_SECONDS_MAX:
         raise BadRequest(f'"seconds" must be between {SILENCE_SECONDS_MIN} and {SILENCE_SECONDS_MAX}')
     drills = _require_drills(engine)
-    record = await drills.start(kind, seconds, partial(new_mount, engine.parts, MOUNT_PATH, _MOUNT, is_auth=False))
+    record = await drills.start(
+        kind, seconds, partial(build_mount_entry, engine.parts, MOUNT_PATH, _MOUNT, is_auth=False)
+    )
     return Response(data=_describe_drill(drills, record))
 
 

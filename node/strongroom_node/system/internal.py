@@ -10,8 +10,8 @@ from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
-from strongroom_node.system.mount_entries import describe
-from strongroom_node.system.openapi import document, visible
+from strongroom_node.system.mount_entries import describe_mount
+from strongroom_node.system.openapi import build_document, list_visible_mounts
 
 if TYPE_CHECKING:
     from strongroom_node.sdk.mount import Mount
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 DOCUMENTS_MAX = 16
 """Maximum number of cached OpenAPI documents. Each takes about 300 KiB with a mount of every type."""
 
-COUNT_PAGE = 1000
+COUNT_PAGE_SIZE = 1000
 """Entries counted between yields to the event loop."""
 
 
-async def ui_mounts(engine: "SystemEngine", request: Request) -> Response:
+async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
     """List the mounts that are publicly visible or on which the token has any capability."""
     parts = engine.parts
     secret: dict[str, Any] = {}
@@ -37,7 +37,7 @@ async def ui_mounts(engine: "SystemEngine", request: Request) -> Response:
                 continue
             shown: dict[str, Any] = {"type": mount.type, "description": mount.description, "options": mount.options}
         elif public or acl.has_mount_access(path):
-            shown = describe(mount)
+            shown = describe_mount(mount)
         else:
             continue
         if mount.is_auth:
@@ -47,7 +47,7 @@ async def ui_mounts(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"auth": auth, "secret": secret})
 
 
-async def ui_mount(engine: "SystemEngine", request: Request) -> Response:
+async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
     """Return the mount that contains a path. CLIs call this as a preflight check before accessing a KV path."""
     parts = engine.parts
     path: str = request.get("path")
@@ -60,7 +60,7 @@ async def ui_mount(engine: "SystemEngine", request: Request) -> Response:
         raise PermissionDenied(
             f'preflight capability check returned 403, please ensure client\'s policies grant access to path "{wanted}"'
         )
-    return Response(data={**describe(route.mount), "path": route.mount.path})
+    return Response(data={**describe_mount(route.mount), "path": route.mount.path})
 
 
 def _is_mount_visible(acl: Any, mount: "Mount", path: str) -> bool:
@@ -68,7 +68,7 @@ def _is_mount_visible(acl: Any, mount: "Mount", path: str) -> bool:
     return bool(acl.has_mount_access(mount.path)) or acl.capabilities(path) != ["deny"]
 
 
-async def resultant_acl(engine: "SystemEngine", request: Request) -> Response:
+async def read_resultant_acl(engine: "SystemEngine", request: Request) -> Response:
     """Return the effective ACL of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
@@ -79,7 +79,7 @@ async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
     """Count the service tokens."""
     view = engine.parts.barrier.view("token/accessor/")
     total, after = 0, ""
-    while page := view.list_page("", after, COUNT_PAGE):
+    while page := view.list_page("", after, COUNT_PAGE_SIZE):
         total, after = total + len(page), page[-1]
         await asyncio.sleep(0)
     return Response(data={"counters": {"service_tokens": {"total": total}}})
@@ -90,13 +90,13 @@ async def count_entities(engine: "SystemEngine", _request: Request) -> Response:
     return Response(data={"counters": {"entities": {"total": engine.parts.identity.count()}}})
 
 
-async def openapi(engine: "SystemEngine", request: Request) -> Response:
+async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
     """Return the OpenAPI document for the mounts that are visible to the token."""
     generic, generation = bool(request.get("generic_mount_paths")), engine.parts.mounts.generation
-    wanted = generic, await visible(engine.parts, request)
+    wanted = generic, await list_visible_mounts(engine.parts, request)
     known = engine.documents.pop(wanted, None)
     if known is None or known[0] != generation:
-        known = generation, msgspec.json.encode(document(engine.parts, wanted[1], generic_mount_paths=generic))
+        known = generation, msgspec.json.encode(build_document(engine.parts, wanted[1], generic_mount_paths=generic))
     engine.documents[wanted] = known
     if len(engine.documents) > DOCUMENTS_MAX:
         del engine.documents[next(iter(engine.documents))]
@@ -104,15 +104,15 @@ async def openapi(engine: "SystemEngine", request: Request) -> Response:
 
 
 PATHS = (
-    Path("internal/ui/mounts", read=ui_mounts, unauthenticated=True, help="List the mounts a user may see."),
+    Path("internal/ui/mounts", read=list_ui_mounts, unauthenticated=True, help="List the mounts a user may see."),
     Path(
         "internal/ui/mounts/{path+}",
         fields={"path": Text("A path inside the mount.")},
-        read=ui_mount,
+        read=read_ui_mount,
         any_token=True,
         help="Find the mount of a path.",
     ),
-    Path("internal/ui/resultant-acl", read=resultant_acl, help="Show the rules a token's policies come to."),
+    Path("internal/ui/resultant-acl", read=read_resultant_acl, help="Show the rules a token's policies come to."),
     Path("internal/counters/tokens", read=count_tokens, help="Count the service tokens."),
     Path("internal/counters/entities", read=count_entities, help="Count the entities."),
     Path(
@@ -121,8 +121,8 @@ PATHS = (
             "generic_mount_paths": Bool("Write mount paths as parameters.", query=True, default=False),
             "context": Text("Context for readers of the document."),
         },
-        read=openapi,
-        update=openapi,
+        read=read_openapi,
+        update=read_openapi,
         unauthenticated=True,
         help="Describe all mounted paths as OpenAPI 3.",
     ),

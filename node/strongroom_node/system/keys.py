@@ -9,7 +9,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.ceremonies import KEPT_SECRET
+from strongroom_node.system.ceremonies import SECRET_FIELDS
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -19,12 +19,12 @@ _ENCODED_CHARACTERS_MAX: Final = 4096
 """Limit for an encoded token, which has a few hundred characters. The path that decodes it is unauthenticated."""
 
 
-async def key_status(engine: "SystemEngine", _request: Request) -> Response:
+async def read_key_status(engine: "SystemEngine", _request: Request) -> Response:
     """Return the active key's term, install time and encryption count."""
     return Response(data=rotation.key_status(engine.core.parts.barrier), flat=True)
 
 
-async def rotate(engine: "SystemEngine", _request: Request) -> None:
+async def rotate_key(engine: "SystemEngine", _request: Request) -> None:
     """Add a new key term to the keyring. Data encrypted under earlier terms remains readable."""
     await rotation.rotate(engine.core.parts.barrier)
 
@@ -44,7 +44,7 @@ async def write_rotation(engine: "SystemEngine", request: Request) -> None:
     )
 
 
-async def backup(engine: "SystemEngine", _request: Request) -> Response:
+async def read_backup(engine: "SystemEngine", _request: Request) -> Response:
     """Return the PGP-encrypted unseal keys that the last rekey backed up."""
     return Response(data=engine.core.keeper.rekey.backup(), flat=True)
 
@@ -54,7 +54,7 @@ async def delete_backup(engine: "SystemEngine", _request: Request) -> None:
     await engine.core.keeper.rekey.delete_backup()
 
 
-async def recovery_backup(engine: "SystemEngine", _request: Request) -> Response:
+async def read_recovery_backup(engine: "SystemEngine", _request: Request) -> Response:
     """Return the PGP-encrypted recovery keys that the last rekey backed up."""
     return Response(data=engine.core.keeper.rekey_recovery.backup(), flat=True)
 
@@ -80,7 +80,7 @@ async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"token": token}, flat=True)
 
 
-async def seal(engine: "SystemEngine", _request: Request) -> None:
+async def seal_node(engine: "SystemEngine", _request: Request) -> None:
     """Seal the node: discard its keys and stop serving requests until it is unsealed."""
     await engine.core.keeper.seal()
 
@@ -97,8 +97,8 @@ _ROTATION = {
 }
 
 PATHS = (
-    Path("key-status", read=key_status, where=Where.ACTIVE, help="Tell about the barrier's encryption key."),
-    Path("rotate", update=rotate, sudo=True, help="Rotate the barrier's encryption key."),
+    Path("key-status", read=read_key_status, where=Where.ACTIVE, help="Tell about the barrier's encryption key."),
+    Path("rotate", update=rotate_key, sudo=True, help="Rotate the barrier's encryption key."),
     Path(
         "rotate/config",
         fields=_ROTATION,
@@ -107,18 +107,18 @@ PATHS = (
         setting=True,
         help="Automatic rotation.",
     ),
-    Path("rotate/keyring", update=rotate, sudo=True, help="Rotate the barrier's encryption key."),
+    Path("rotate/keyring", update=rotate_key, sudo=True, help="Rotate the barrier's encryption key."),
     Path(
         "rotate/keyring/config", fields=_ROTATION, read=read_rotation, update=write_rotation, help="Automatic rotation."
     ),
     *(
-        Path(pattern, read=backup, delete=delete_backup, help="The kept unseal keys of the last rekey.")
+        Path(pattern, read=read_backup, delete=delete_backup, help="The kept unseal keys of the last rekey.")
         for pattern in ("rekey/backup", "rotate/root/backup")
     ),
     *(
         Path(
             pattern,
-            read=recovery_backup,
+            read=read_recovery_backup,
             delete=delete_recovery_backup,
             help="The kept recovery keys.",
         )
@@ -133,9 +133,9 @@ PATHS = (
         update=decode_token,
         where=Where.ANY,
         unauthenticated=True,
-        unrecorded=KEPT_SECRET,
+        unrecorded=SECRET_FIELDS,
         help="Decode a generated root token.",
     ),
-    Path("seal", update=seal, sudo=True, where=Where.OWN, help="Seal the node."),
+    Path("seal", update=seal_node, sudo=True, where=Where.OWN, help="Seal the node."),
     Path("step-down", update=step_down, sudo=True, where=Where.ACTIVE, help="Make the active node step down."),
 )

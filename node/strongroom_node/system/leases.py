@@ -14,16 +14,16 @@ from strongroom_node.tokens.ttl import remaining
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-SHOWN_MAX: Final = 10_000
+IRREVOCABLE_LISTED_MAX: Final = 10_000
 """Default limit for a listing of irrevocable leases."""
 
-MORE: Final = (
+TRUNCATED_WARNING: Final = (
     "Command halted because many irrevocable leases were found. To emit the entire list, re-run the command with "
     "force set true."
 )
 
 
-async def lookup(engine: "SystemEngine", request: Request) -> Response:
+async def lookup_lease(engine: "SystemEngine", request: Request) -> Response:
     """Return a lease's timestamps and TTL."""
     lease_id = _parse_lease_id(request)
     lease = engine.parts.leases.get(lease_id)
@@ -58,7 +58,7 @@ def _require_list_permission(engine: "SystemEngine", request: Request, path: str
         raise PolicyDenied
 
 
-async def renew(engine: "SystemEngine", request: Request) -> Response | None:
+async def renew_lease(engine: "SystemEngine", request: Request) -> Response | None:
     """Renew a secret's lease."""
     increment = max(0.0, request.get("increment", 0.0))
     return await engine.parts.leases.renew(
@@ -70,7 +70,7 @@ async def renew(engine: "SystemEngine", request: Request) -> Response | None:
     )
 
 
-async def revoke(engine: "SystemEngine", request: Request) -> Response | None:
+async def revoke_lease(engine: "SystemEngine", request: Request) -> Response | None:
     """Revoke a lease, synchronously or in the background."""
     lease_id = _parse_lease_id(request)
     if request.get("sync", True):
@@ -92,14 +92,14 @@ async def revoke_force(engine: "SystemEngine", request: Request) -> None:
     await engine.parts.leases.revoke_prefix(_parse_prefix(request), force=True)
 
 
-async def tidy(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+async def tidy_leases(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Start a background tidy of leases."""
     return Response(
         warnings=[TIDY_STARTED if engine.parts.expiration.start_tidy("leases") else TIDY_RUNNING], status=202
     )
 
 
-async def count(engine: "SystemEngine", request: Request) -> Response | None:
+async def count_irrevocable(engine: "SystemEngine", request: Request) -> Response | None:
     """Count the irrevocable leases by mount."""
     if request.get("type", "").lower() != "irrevocable":
         return None
@@ -116,7 +116,7 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
     shown = found if limit is None else found[:limit]
     total = sum(engine.parts.leases.count_irrevocable().values())
     leases = [{"lease_id": lease.id, "mount_id": lease.mount_accessor, "error": lease.error} for lease in shown]
-    warnings = [MORE] if len(shown) < len(found) else []
+    warnings = [TRUNCATED_WARNING] if len(shown) < len(found) else []
     return Response(data={"lease_count": total, "leases": leases}, warnings=warnings)
 
 
@@ -124,7 +124,7 @@ def _parse_limit(request: Request) -> int | None:
     """Parse the `limit` parameter. Return None for no limit."""
     text = request.get("limit", "")
     if not text:
-        return SHOWN_MAX
+        return IRREVOCABLE_LISTED_MAX
     if text == "none":
         return None
     if not text.isdecimal() or len(text) > 9 or int(text) == 0:
@@ -165,21 +165,21 @@ _KINDS: Final[dict[str, Field]] = {
 
 PATHS: Final = (
     Path("leases", fields=_KINDS, read=list_irrevocable, sudo=True, help="List irrevocable leases."),
-    Path("leases/count", fields=_KINDS, read=count, help="Count irrevocable leases."),
-    Path("leases/lookup", fields=_LEASE, update=lookup, where=Where.ANY, help="Look a lease up."),
+    Path("leases/count", fields=_KINDS, read=count_irrevocable, help="Count irrevocable leases."),
+    Path("leases/lookup", fields=_LEASE, update=lookup_lease, where=Where.ANY, help="Look a lease up."),
     Path("leases/lookup", fields=_LIST, list=list_leases, sudo=True, help="List leases."),
     Path("leases/lookup/{prefix+}", fields=_LIST, list=list_leases, sudo=True, help="List leases below a prefix."),
-    Path("leases/renew", fields=_RENEW, update=renew, help="Renew a lease."),
-    Path("leases/renew/{url_lease_id+}", fields=_RENEW, update=renew, help="Renew a lease."),
-    Path("leases/revoke", fields=_REVOKE, update=revoke, help="Revoke a lease."),
-    Path("leases/revoke/{url_lease_id+}", fields=_REVOKE, update=revoke, help="Revoke a lease."),
+    Path("leases/renew", fields=_RENEW, update=renew_lease, help="Renew a lease."),
+    Path("leases/renew/{url_lease_id+}", fields=_RENEW, update=renew_lease, help="Renew a lease."),
+    Path("leases/revoke", fields=_REVOKE, update=revoke_lease, help="Revoke a lease."),
+    Path("leases/revoke/{url_lease_id+}", fields=_REVOKE, update=revoke_lease, help="Revoke a lease."),
     Path("leases/revoke-prefix/{prefix+}", fields=_PREFIX, update=revoke_prefix, sudo=True, help="Revoke by prefix."),
     Path("leases/revoke-force/{prefix+}", fields=_PREFIX, update=revoke_force, sudo=True, help="Drop by prefix."),
-    Path("leases/tidy", update=tidy, help="Clean up after errors of the past."),
-    Path("renew", fields=_RENEW, update=renew, help="Renew a lease."),
-    Path("renew/{url_lease_id+}", fields=_RENEW, update=renew, help="Renew a lease."),
-    Path("revoke", fields=_REVOKE, update=revoke, help="Revoke a lease."),
-    Path("revoke/{url_lease_id+}", fields=_REVOKE, update=revoke, help="Revoke a lease."),
+    Path("leases/tidy", update=tidy_leases, help="Clean up after errors of the past."),
+    Path("renew", fields=_RENEW, update=renew_lease, help="Renew a lease."),
+    Path("renew/{url_lease_id+}", fields=_RENEW, update=renew_lease, help="Renew a lease."),
+    Path("revoke", fields=_REVOKE, update=revoke_lease, help="Revoke a lease."),
+    Path("revoke/{url_lease_id+}", fields=_REVOKE, update=revoke_lease, help="Revoke a lease."),
     Path("revoke-prefix/{prefix+}", fields=_PREFIX, update=revoke_prefix, sudo=True, help="Revoke by prefix."),
     Path("revoke-force/{prefix+}", fields=_PREFIX, update=revoke_force, sudo=True, help="Drop by prefix."),
 )

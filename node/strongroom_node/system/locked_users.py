@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def locked(engine: "SystemEngine", request: Request) -> Response:
+async def list_locked_users(engine: "SystemEngine", request: Request) -> Response:
     """List the locked users by mount accessor."""
     wanted = request.get("mount_accessor", "")
     by_mount = engine.parts.lockout.locked(engine.parts.now())
@@ -25,7 +25,7 @@ async def locked(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"by_namespace": [namespace], "total": total})
 
 
-async def unlock(engine: "SystemEngine", request: Request) -> None:
+async def unlock_user(engine: "SystemEngine", request: Request) -> None:
     """Unlock a user."""
     engine.parts.lockout.unlock(request.get("mount_accessor"), request.get("alias_identifier"))
 
@@ -34,7 +34,7 @@ PATHS = (
     Path(
         "locked-users",
         fields={"mount_accessor": Text("Only this mount's users.", query=True)},
-        read=locked,
+        read=list_locked_users,
         where=Where.ACTIVE,
         help="List the users that are locked out.",
     ),
@@ -44,7 +44,7 @@ PATHS = (
             "mount_accessor": Text("Accessor of the mount."),
             "alias_identifier": WrittenName("Name of the alias; not case-sensitive."),
         },
-        update=unlock,
+        update=unlock_user,
         help="Unlock a user.",
     ),
 )

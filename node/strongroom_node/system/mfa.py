@@ -28,7 +28,7 @@ class _Payload(Map):
         return Map.coerce(self, value)
 
 
-async def validate(engine: "SystemEngine", request: Request) -> Response:
+async def validate_mfa(engine: "SystemEngine", request: Request) -> Response:
     """Validate the second factor and return the token for the pending login."""
     login_id = request.get("mfa_request_id", "")
     if not login_id:
@@ -45,7 +45,7 @@ PATHS = (
                 "By id or name of an MFA method, a list with the passcode; empty without one.", required=True
             ),
         },
-        update=validate,
+        update=validate_mfa,
         unauthenticated=True,
         help="Finish a login that needs a second factor.",
     ),

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def monitor(engine: "SystemEngine", request: Request) -> Response:
+async def stream_log(engine: "SystemEngine", request: Request) -> Response:
     """Stream new log lines until the client disconnects."""
     level = level_named(request.get("log_level") or "info")
     if level is None:
@@ -32,7 +32,7 @@ PATHS = (
             "log_level": Text("The least severe messages to send, whatever the server itself writes.", query=True),
             "log_format": Text("standard or json.", query=True),
         },
-        read=monitor,
+        read=stream_log,
         where=Where.OWN,
         help="Follow the log of this node.",
     ),

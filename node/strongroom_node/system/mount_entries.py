@@ -74,7 +74,7 @@ _LOCKOUT_ALIASES = {"lockout_counter_reset": "lockout_counter_reset_duration", "
 _COPIED_SETTINGS = ("listing_visibility", "force_no_cache", "trim_request_trailing_slashes")
 
 
-def describe(mount: Mount) -> dict[str, Any]:
+def describe_mount(mount: Mount) -> dict[str, Any]:
     """Describe a mount as `sys/mounts` returns it."""
     entry: dict[str, Any] = {
         "accessor": mount.accessor,
@@ -190,7 +190,7 @@ def _parse_lease_ttl(kind: str, text: str) -> float:
     return seconds
 
 
-def new_mount(parts: Parts, path: str, fields: dict[str, Any], *, is_auth: bool) -> Mount:
+def build_mount_entry(parts: Parts, path: str, fields: dict[str, Any], *, is_auth: bool) -> Mount:
     """Build the entry for an enable request. Raises BadRequest with Vault's messages, in Vault's order."""
     config = coerce_fields(_CONFIG_FIELDS, fields.get("config") or {})
     if is_auth and "token_type" in fields:

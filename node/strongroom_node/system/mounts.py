@@ -13,9 +13,9 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.system.mount_entries import (
     ENABLE_FIELDS,
     TUNE_FIELDS,
-    describe,
+    build_mount_entry,
+    describe_mount,
     describe_tune,
-    new_mount,
     tune_mount,
     warn_of_ineffective_settings,
 )
@@ -27,7 +27,9 @@ if TYPE_CHECKING:
 
 async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
     """List the secrets engines by path."""
-    data = {path: describe(mount) for path, mount in sorted(engine.parts.mounts.all().items()) if not mount.is_auth}
+    data = {
+        path: describe_mount(mount) for path, mount in sorted(engine.parts.mounts.all().items()) if not mount.is_auth
+    }
     return Response(data=data, flat=True)
 
 
@@ -37,17 +39,17 @@ async def read_mount(engine: "SystemEngine", request: Request) -> Response:
     mount = engine.parts.mounts.get(path)
     if mount is None:
         raise BadRequest(f"No secret engine mount at {path}")
-    return Response(data=describe(mount), flat=True)
+    return Response(data=describe_mount(mount), flat=True)
 
 
-async def enable(engine: "SystemEngine", request: Request) -> Response | None:
+async def enable_mount(engine: "SystemEngine", request: Request) -> Response | None:
     """Mount a secrets engine."""
-    mount = new_mount(engine.parts, request.get("path"), request.fields, is_auth=False)
+    mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=False)
     await engine.core.moves.enable(mount)
     return warn_of_ineffective_settings(engine.parts, mount, request.fields)
 
 
-async def disable(engine: "SystemEngine", request: Request) -> None:
+async def disable_mount(engine: "SystemEngine", request: Request) -> None:
     """Revoke a mount's leases, delete its data and unmount it."""
     path = request.get("path") + "/"
     if path in PROTECTED:
@@ -126,7 +128,7 @@ def _normalize_remount_path(path: str) -> str:
     return mount_path(cleaned.removeprefix("auth/"), is_auth=is_auth)
 
 
-async def remount_status(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_remount_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the status of a mount migration."""
     found = engine.core.moves.status(request.get("migration_id"))
     return None if found is None else Response(data=found)
@@ -146,8 +148,8 @@ PATHS = (
         "mounts/{path+}",
         fields={**ENABLE_FIELDS, "path": MountPath("Path of the mount.")},
         read=read_mount,
-        update=enable,
-        delete=disable,
+        update=enable_mount,
+        delete=disable_mount,
         help="Mount, read or unmount a secrets engine.",
     ),
     Path(
@@ -160,7 +162,7 @@ PATHS = (
     Path(
         "remount/status/{migration_id}",
         fields={"migration_id": Text("Identifier that the move was answered with.")},
-        read=remount_status,
+        read=read_remount_status,
         where=Where.ACTIVE,
         help="Show how a move went.",
     ),

@@ -11,7 +11,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system import direct
-from strongroom_node.system.operation_names import name_of, variable_of
+from strongroom_node.system.operation_names import get_mount_parameter, get_operation_id
 
 _VERBS = {
     Operation.READ: "get",
@@ -34,7 +34,7 @@ _ERRORS = {
 }
 
 
-async def visible(parts: Parts, request: Request) -> tuple[str, ...]:
+async def list_visible_mounts(parts: Parts, request: Request) -> tuple[str, ...]:
     """Return the paths of the mounts that the token may see. `sys/` and `auth/token/` are always visible."""
     acl = await parts.rights.read(request.auth, request.identity_policies) if request.auth is not None else None
     return tuple(
@@ -46,14 +46,14 @@ async def visible(parts: Parts, request: Request) -> tuple[str, ...]:
     )
 
 
-def document(parts: Parts, mount_paths: tuple[str, ...], *, generic_mount_paths: bool = False) -> dict[str, Any]:
+def build_document(parts: Parts, mount_paths: tuple[str, ...], *, generic_mount_paths: bool = False) -> dict[str, Any]:
     """Build the OpenAPI document for the given mounts."""
-    written, described = _Written(), set[str]()
+    written, described = _DocumentBuilder(), set[str]()
     for mount_path in mount_paths:
         mount = parts.mounts.all()[mount_path]
-        if generic_mount_paths and variable_of(mount) in described:
+        if generic_mount_paths and get_mount_parameter(mount) in described:
             continue  # another mount of its type has the same paths
-        described.add(variable_of(mount))
+        described.add(get_mount_parameter(mount))
         declared = parts.router.of(mount).table.paths
         for path in (*direct.PATHS, *declared) if mount_path == "sys/" else declared:
             _add_path(written, mount, path, generic=generic_mount_paths)
@@ -81,7 +81,7 @@ def document(parts: Parts, mount_paths: tuple[str, ...], *, generic_mount_paths:
     }
 
 
-class _Written:
+class _DocumentBuilder:
     """The document under construction: its paths, its body schemas by name, and the operation IDs in use."""
 
     def __init__(self) -> None:
@@ -89,13 +89,15 @@ class _Written:
         self.bodies: dict[str, Any] = {}
         self._names: set[str] = set()
 
-    def name(self, wanted: str, ours: str) -> str:
+    def reserve_operation_id(self, wanted: str, ours: str) -> str:
         """Reserve a unique operation ID. Of several mounts of one type, only the first gets Vault's ID."""
         name = ours if not wanted or wanted in self._names else wanted
         self._names.add(name)
         return name
 
-    def body(self, operation: str, suffix: str, properties: dict[str, Any], required: Sequence[str] = ()) -> str:
+    def add_body_schema(
+        self, operation: str, suffix: str, properties: dict[str, Any], required: Sequence[str] = ()
+    ) -> str:
         """Add the schema of an operation's request or response body, and return its name."""
         name = "".join(word[:1].upper() + word[1:] for word in operation.split("-")) + suffix
         self.bodies[name] = {"type": "object", "properties": properties}
@@ -104,10 +106,10 @@ class _Written:
         return name
 
 
-def _add_path(written: _Written, mount: Mount, path: Path, *, generic: bool) -> None:
+def _add_path(written: _DocumentBuilder, mount: Mount, path: Path, *, generic: bool) -> None:
     prefix, variable = mount.path, None
     if generic and mount.path not in {"sys/", "cubbyhole/", "identity/", "auth/token/"}:
-        variable = variable_of(mount)
+        variable = get_mount_parameter(mount)
         prefix = f"auth/{{{variable}}}/" if mount.is_auth else f"{{{variable}}}/"
     url = "/" + prefix + _PLACEHOLDER.sub(r"{\1}", path.pattern)
     url = url.rstrip("/") or "/"
@@ -188,10 +190,12 @@ def _build_schema(declared: Field, *, described: bool = True) -> dict[str, Any]:
     return schema
 
 
-def _describe_operation(written: _Written, mount: Mount, path: Path, operation: Operation, verb: str) -> dict[str, Any]:
+def _describe_operation(
+    written: _DocumentBuilder, mount: Mount, path: Path, operation: Operation, verb: str
+) -> dict[str, Any]:
     fields, captures = path.all_fields, path.captures
     ours = _build_operation_id(mount, path, operation)
-    name = written.name(name_of(mount, path.pattern, verb), ours)
+    name = written.reserve_operation_id(get_operation_id(mount, path.pattern, verb), ours)
     body = {name: field for name, field in fields.items() if name not in captures and not field.query}
     # A read or delete that shares its handler with the update takes the same fields from the query.
     takes_all = verb in {"get", "delete"} and path.update is not None and path.handler(operation) == path.update
@@ -205,7 +209,7 @@ def _describe_operation(written: _Written, mount: Mount, path: Path, operation: 
         "responses": {"200": {"description": "OK"}, "204": {"description": "Done, with nothing to say."}, **_ERRORS},
     }
     if path.answer and operation is (Operation.UPDATE if path.read is None else Operation.READ):
-        answer_name = written.body(name, "Response", {n: _build_schema(f) for n, f in path.answer.items()})
+        answer_name = written.add_body_schema(name, "Response", {n: _build_schema(f) for n, f in path.answer.items()})
         content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{answer_name}"}}}
         found["responses"]["200"] = {"description": "The `data` of the answer.", "content": content}
     if path.unauthenticated:
@@ -214,7 +218,7 @@ def _describe_operation(written: _Written, mount: Mount, path: Path, operation: 
         found["parameters"].append(_describe_list_parameter(required=True))
     if operation in {Operation.UPDATE, Operation.PATCH}:
         required = [name for name, field in body.items() if field.required]
-        body_name = written.body(name, "Request", {n: _build_schema(f) for n, f in body.items()}, required)
+        body_name = written.add_body_schema(name, "Request", {n: _build_schema(f) for n, f in body.items()}, required)
         kind = "application/merge-patch+json" if operation is Operation.PATCH else "application/json"
         content = {kind: {"schema": {"$ref": f"#/components/schemas/{body_name}"}}}
         content |= {name: {"schema": {"type": "string", "format": "binary"}} for name in sorted(path.bodies)}

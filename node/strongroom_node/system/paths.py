@@ -78,7 +78,7 @@ PATHS: tuple[Path, ...] = (
 )
 
 
-def system_type(parts: Parts, core: "Core | None") -> EngineType:
+def declare_system_type(parts: Parts, core: "Core | None") -> EngineType:
     """Declare the `sys/` engine type for one node. `core` is None in a worker."""
     return EngineType(
         name="system",

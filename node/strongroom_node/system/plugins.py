@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 KINDS = ("auth", "database", "secret")
 
 
-async def catalog(engine: "SystemEngine", _request: Request) -> Response:
+async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
     """Return the plugin catalog, by type and as a detailed list."""
     data: dict[str, Any] = {kind: engine.parts.plugins.names(kind) for kind in KINDS}
     data["detailed"] = [
@@ -26,7 +26,7 @@ async def catalog(engine: "SystemEngine", _request: Request) -> Response:
     return Response(data=data)
 
 
-async def names(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_plugins(engine: "SystemEngine", request: Request) -> Response | None:
     """List the plugins of one type."""
     return listing(engine.parts.plugins.names(_parse_plugin_type(request)))
 
@@ -38,7 +38,7 @@ def _parse_plugin_type(request: Request) -> str:
     return kind
 
 
-async def read(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_plugin(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a plugin's catalog entry."""
     name = request.get("name")
     if name not in engine.parts.plugins.names(_parse_plugin_type(request)):
@@ -56,12 +56,12 @@ async def read(engine: "SystemEngine", request: Request) -> Response | None:
     )
 
 
-async def refuse(_engine: "SystemEngine", _request: Request) -> None:
+async def reject_catalog_change(_engine: "SystemEngine", _request: Request) -> None:
     """Reject changes to the catalog. Engines are installed as Python packages, not as external plugins."""
     raise BadRequest("external plugin binaries are not supported; engines are installed as Python packages")
 
 
-async def reload(engine: "SystemEngine", request: Request) -> Response:
+async def reload_engines(engine: "SystemEngine", request: Request) -> Response:
     """Validate the request, then drop the router's cached engines so that they are recreated."""
     if not request.get("plugin") and not request.get("mounts"):
         raise BadRequest("plugin or mounts must be provided")
@@ -86,14 +86,14 @@ async def reload_plugin(engine: "SystemEngine", request: Request) -> Response:
 _TYPED = {"type": Text("Kind of plugin."), "name": Text("Name of the plugin.")}
 
 PATHS = (
-    Path("plugins/catalog", read=catalog, help="List what can be mounted."),
-    Path("plugins/catalog/{type}", fields=_TYPED, list=names, sudo=True, help="List the plugins of a kind."),
+    Path("plugins/catalog", read=read_catalog, help="List what can be mounted."),
+    Path("plugins/catalog/{type}", fields=_TYPED, list=list_plugins, sudo=True, help="List the plugins of a kind."),
     Path(
         "plugins/catalog/{type}/{name}",
         fields={**_TYPED, "command": Text("Command to run."), "sha256": Text("Hash of the binary.")},
-        read=read,
-        update=refuse,
-        delete=refuse,
+        read=read_plugin,
+        update=reject_catalog_change,
+        delete=reject_catalog_change,
         sudo=True,
         help="Read a plugin.",
     ),
@@ -104,7 +104,7 @@ PATHS = (
             "mounts": StringList("Mounts to reload."),
             "scope": Text("Scope."),
         },
-        update=reload,
+        update=reload_engines,
         sudo=True,
         help="Make the engines of a plugin anew.",
     ),

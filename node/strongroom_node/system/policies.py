@@ -12,37 +12,37 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def names(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_policies(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the ACL policies, with `root` last."""
     return listing(engine.parts.policies.list_names())
 
 
-async def names_below(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_policies_by_prefix(engine: "SystemEngine", request: Request) -> Response | None:
     """List the ACL policies below a prefix. Policy names may contain slashes."""
     folder = request.get("name").strip("/") + "/"
     found = engine.parts.policies.list_names()
     return listing([name[len(folder) :] for name in found if name.startswith(folder)])
 
 
-async def old_names(engine: "SystemEngine", _request: Request) -> Response:
+async def list_policies_legacy(engine: "SystemEngine", _request: Request) -> Response:
     """List the ACL policies under both keys that legacy clients read."""
     found = engine.parts.policies.list_names()
     return Response(data={"keys": found, "policies": found}, flat=True)
 
 
-async def read(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy."""
     found = engine.parts.policies.read(request.get("name"))
     return None if found is None else Response(data={"name": found.name, "policy": found.text})
 
 
-async def old_read(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy in the legacy format, with its text under `rules`."""
     found = engine.parts.policies.read(request.get("name"))
     return None if found is None else Response(data={"name": found.name, "rules": found.text}, flat=True)
 
 
-async def write(engine: "SystemEngine", request: Request) -> Response | None:
+async def write_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Create or replace a policy."""
     response = Response()
     text = request.get("policy", "")
@@ -56,17 +56,17 @@ async def write(engine: "SystemEngine", request: Request) -> Response | None:
     return response if response.warnings else None
 
 
-async def delete(engine: "SystemEngine", request: Request) -> None:
+async def delete_policy(engine: "SystemEngine", request: Request) -> None:
     """Delete an ACL policy. Tokens keep its name, which then grants nothing."""
     await engine.parts.policies.delete(request.get("name"))
 
 
-async def password_names(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_password_policies(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the password policies."""
     return listing(engine.parts.policies.list_password_policies())
 
 
-async def password_read(engine: "SystemEngine", request: Request) -> Response:
+async def read_password_policy(engine: "SystemEngine", request: Request) -> Response:
     """Return a password policy."""
     text: Any = engine.parts.policies.read_password_policy(request.get("name"))
     if text is None:
@@ -74,17 +74,17 @@ async def password_read(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"policy": text})
 
 
-async def password_write(engine: "SystemEngine", request: Request) -> None:
+async def write_password_policy(engine: "SystemEngine", request: Request) -> None:
     """Validate a password policy, then create or replace it."""
     await engine.parts.policies.write_password_policy(request.get("name"), request.get("policy", ""))
 
 
-async def password_delete(engine: "SystemEngine", request: Request) -> None:
+async def delete_password_policy(engine: "SystemEngine", request: Request) -> None:
     """Delete a password policy."""
     await engine.parts.policies.delete_password_policy(request.get("name"))
 
 
-async def password_generate(engine: "SystemEngine", request: Request) -> Response:
+async def generate_password(engine: "SystemEngine", request: Request) -> Response:
     """Generate a password from a password policy."""
     return Response(data={"password": engine.parts.policies.generate_password(request.get("name"))})
 
@@ -94,18 +94,18 @@ _CASELESS = {"name": WrittenName("Name of the policy.")}
 _TEXT = {"policy": Text("The policy, in HCL or JSON, or base64 of it.", max_length=BASE64_LENGTH_MAX)}
 
 PATHS = (
-    Path("policies/acl", list=names, help="List the policies."),
+    Path("policies/acl", list=list_policies, help="List the policies."),
     Path(
         "policies/acl/{name+}",
         fields={**_CASELESS, **_TEXT},
-        read=read,
-        update=write,
-        delete=delete,
-        list=names_below,
+        read=read_policy,
+        update=write_policy,
+        delete=delete_policy,
+        list=list_policies_by_prefix,
         setting=True,
         help="Read, write or delete a policy.",
     ),
-    Path("policy", read=old_names, list=old_names, help="List the policies; the older path."),
+    Path("policy", read=list_policies_legacy, list=list_policies_legacy, help="List the policies; the older path."),
     Path(
         "policy/{name+}",
         fields={
@@ -113,13 +113,13 @@ PATHS = (
             **_TEXT,
             "rules": Text("The older name of policy.", deprecated=True, max_length=BASE64_LENGTH_MAX),
         },
-        read=old_read,
-        update=write,
-        delete=delete,
-        list=names_below,
+        read=read_policy_legacy,
+        update=write_policy,
+        delete=delete_policy,
+        list=list_policies_by_prefix,
         help="Read, write or delete a policy; the older path.",
     ),
-    Path("policies/password", list=password_names, help="List the password policies."),
+    Path("policies/password", list=list_password_policies, help="List the password policies."),
     Path(
         "policies/password/{name}",
         fields={
@@ -127,16 +127,16 @@ PATHS = (
             "policy": Text("The password policy, in HCL."),
             "entropy_source": Ignored("passwords always come from the kernel's generator.", default="platform"),
         },
-        read=password_read,
-        update=password_write,
-        delete=password_delete,
+        read=read_password_policy,
+        update=write_password_policy,
+        delete=delete_password_policy,
         setting=True,
         help="Read, write or delete a password policy.",
     ),
     Path(
         "policies/password/{name}/generate",
         fields=_NAME,
-        read=password_generate,
+        read=generate_password,
         help="Generate a password.",
     ),
 )

@@ -17,8 +17,8 @@ from strongroom_node.telemetry.pprof import Profile, as_pprof, as_text
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-SECONDS: Final = 30
-SECONDS_MAX: Final = 60
+PROFILE_SECONDS_DEFAULT: Final = 30
+PROFILE_SECONDS_MAX: Final = 60
 """Below the request timeout of 90 seconds."""
 
 _sampling = asyncio.Lock()
@@ -38,9 +38,9 @@ async def _profile_heap(_request: Request) -> Profile:
 
 
 async def _profile_cpu(request: Request) -> Profile:
-    seconds = request.get("seconds") or SECONDS
-    if not 1 <= seconds <= SECONDS_MAX:
-        raise BadRequest(f"seconds must be from 1 to {SECONDS_MAX}")
+    seconds = request.get("seconds") or PROFILE_SECONDS_DEFAULT
+    if not 1 <= seconds <= PROFILE_SECONDS_MAX:
+        raise BadRequest(f"seconds must be from 1 to {PROFILE_SECONDS_MAX}")
     if _sampling.locked():
         raise Unavailable("another profile is being taken; try again when it has ended")
     is_over = threading.Event()
@@ -60,7 +60,7 @@ _KINDS: Final[dict[str, tuple[str, Callable[[Request], Awaitable[Profile]]]]] = 
 }
 
 
-async def index(_engine: "SystemEngine", _request: Request) -> Response:
+async def list_profiles(_engine: "SystemEngine", _request: Request) -> Response:
     """List the available profiles."""
     lines = [f"{name:14}{summary}" for name, (summary, _) in _KINDS.items()]
     text = "\n".join([*lines, "", "Each is a file for `go tool pprof`, or text with ?debug=1.", ""])
@@ -80,11 +80,11 @@ def _declare_path(name: str) -> Path:
 
     fields = {"debug": Int("1 for text.", query=True)}
     if take is _profile_cpu:
-        fields["seconds"] = Int(f"How long to look, at most {SECONDS_MAX}.", query=True)
+        fields["seconds"] = Int(f"How long to look, at most {PROFILE_SECONDS_MAX}.", query=True)
     return Path(f"pprof/{name}", fields=fields, read=read, where=Where.OWN, help=summary)
 
 
 PATHS = (
-    Path("pprof", read=index, where=Where.OWN, help="List the profiles that can be taken."),
+    Path("pprof", read=list_profiles, where=Where.OWN, help="List the profiles that can be taken."),
     *map(_declare_path, _KINDS),
 )

@@ -18,12 +18,12 @@ if TYPE_CHECKING:
 QUOTAS_MAX = 10_000
 
 
-async def names(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_quotas(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the rate limit quotas."""
     return listing(sorted(engine.parts.quotas.rules()))
 
 
-async def read(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_quota(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a rate limit quota."""
     rule = engine.parts.quotas.rules().get(request.get("name"))
     if rule is None:
@@ -44,7 +44,7 @@ async def read(engine: "SystemEngine", request: Request) -> Response | None:
     )
 
 
-async def write(engine: "SystemEngine", request: Request) -> None:
+async def write_quota(engine: "SystemEngine", request: Request) -> None:
     """Create or replace a rate limit quota. As in Vault, omitted fields are reset to their defaults."""
     rate = request.get("rate", 0.0)
     if rate <= 0:
@@ -88,7 +88,7 @@ def _normalize_quota_path(engine: "SystemEngine", path: str) -> str:
     return route.mount.path if path.strip("/") + "/" == route.mount.path else route.one(path)
 
 
-async def delete(engine: "SystemEngine", request: Request) -> None:
+async def delete_quota(engine: "SystemEngine", request: Request) -> None:
     """Delete a rate limit quota."""
     if request.get("name") in engine.parts.quotas.rules():
         await engine.parts.quotas.delete(request.get("name"))
@@ -122,7 +122,7 @@ PATHS = (
         setting=True,
         help="Settings of all quotas.",
     ),
-    Path("quotas/rate-limit", list=names, help="List the rate limits."),
+    Path("quotas/rate-limit", list=list_quotas, help="List the rate limits."),
     Path(
         "quotas/rate-limit/{name}",
         fields={
@@ -137,9 +137,9 @@ PATHS = (
             **_GROUPING_FIELDS,
         },
         answer=_GROUPING_FIELDS,
-        read=read,
-        update=write,
-        delete=delete,
+        read=read_quota,
+        update=write_quota,
+        delete=delete_quota,
         setting=True,
         help="Read, write or delete a rate limit.",
     ),

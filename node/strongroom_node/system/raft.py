@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-def cluster_of(engine: "SystemEngine") -> Cluster:
+def require_raft_cluster(engine: "SystemEngine") -> Cluster:
     """Return the node's Raft cluster. Raises UnsupportedPath with any other storage."""
     cluster = engine.core.cluster
     if not isinstance(cluster, Cluster):
@@ -31,12 +31,12 @@ def _parse_server_id(request: Request) -> str:
     return server_id
 
 
-async def configuration(engine: "SystemEngine", _request: Request) -> Response:
+async def read_configuration(engine: "SystemEngine", _request: Request) -> Response:
     """Return the Raft configuration: the members, their addresses and their voter status."""
-    return Response(data={"config": cluster_of(engine).membership.configuration()})
+    return Response(data={"config": require_raft_cluster(engine).membership.configuration()})
 
 
-async def ha_status(engine: "SystemEngine", _request: Request) -> Response:
+async def read_ha_status(engine: "SystemEngine", _request: Request) -> Response:
     """List the nodes of the cluster and show which one is active."""
     return Response(data={"nodes": engine.core.cluster.nodes()}, flat=True)
 
@@ -44,27 +44,27 @@ async def ha_status(engine: "SystemEngine", _request: Request) -> Response:
 async def remove_peer(engine: "SystemEngine", request: Request) -> Response | None:
     """Remove a node. It stops serving, and can rejoin only with an empty storage directory."""
     node_id = _parse_server_id(request)
-    if await cluster_of(engine).membership.remove(node_id):
+    if await require_raft_cluster(engine).membership.remove(node_id):
         return None
     return build_empty_response(f'"{node_id[:128]}" is no member of the cluster: nobody was removed')
 
 
-async def promote(engine: "SystemEngine", request: Request) -> None:
+async def promote_peer(engine: "SystemEngine", request: Request) -> None:
     """Make a non-voter eligible to become a voter."""
-    await cluster_of(engine).membership.promote(_parse_server_id(request))
+    await require_raft_cluster(engine).membership.promote(_parse_server_id(request))
 
 
-async def demote(engine: "SystemEngine", request: Request) -> None:
+async def demote_peer(engine: "SystemEngine", request: Request) -> None:
     """Make a node a permanent non-voter."""
-    await cluster_of(engine).membership.demote(_parse_server_id(request))
+    await require_raft_cluster(engine).membership.demote(_parse_server_id(request))
 
 
-async def challenge(engine: "SystemEngine", request: Request) -> Response:
+async def issue_join_challenge(engine: "SystemEngine", request: Request) -> Response:
     """Issue the challenge that a joining node must decrypt."""
-    return Response(data=cluster_of(engine).admission.challenge(_parse_server_id(request)))
+    return Response(data=require_raft_cluster(engine).admission.challenge(_parse_server_id(request)))
 
 
-async def answer(engine: "SystemEngine", request: Request) -> Response:
+async def verify_join_answer(engine: "SystemEngine", request: Request) -> Response:
     """Admit a node that has decrypted its challenge."""
     candidate = Candidate(
         _parse_server_id(request),
@@ -75,12 +75,12 @@ async def answer(engine: "SystemEngine", request: Request) -> Response:
     challenged, proof = str(request.get("challenge", "")), str(request.get("answer", ""))
     if not challenged or not proof:
         raise BadRequest("no answer provided")
-    return Response(data=await cluster_of(engine).admission.answer(candidate, challenged, proof))
+    return Response(data=await require_raft_cluster(engine).admission.answer(candidate, challenged, proof))
 
 
-async def autopilot_config(engine: "SystemEngine", _request: Request) -> Response:
+async def read_autopilot_config(engine: "SystemEngine", _request: Request) -> Response:
     """Return the autopilot configuration."""
-    config = cluster_of(engine).autopilot.config()
+    config = require_raft_cluster(engine).autopilot.config()
     return Response(
         data={
             "cleanup_dead_servers": config.cleanup_dead_servers,
@@ -97,12 +97,12 @@ async def autopilot_config(engine: "SystemEngine", _request: Request) -> Respons
 async def configure_autopilot(engine: "SystemEngine", request: Request) -> None:
     """Update the autopilot configuration. Omitted fields are unchanged."""
     changes = {_SETTINGS[name]: request.get(name) for name in _SETTINGS if request.has(name)}
-    await cluster_of(engine).autopilot.configure(changes)
+    await require_raft_cluster(engine).autopilot.configure(changes)
 
 
-async def autopilot_state(engine: "SystemEngine", _request: Request) -> Response:
+async def read_autopilot_state(engine: "SystemEngine", _request: Request) -> Response:
     """Return autopilot's view of the members' health."""
-    return Response(data=cluster_of(engine).autopilot.state())
+    return Response(data=require_raft_cluster(engine).autopilot.state())
 
 
 _SETTINGS = {
@@ -118,11 +118,11 @@ _SETTINGS = {
 _SERVER = {"server_id": Text("Id of the node.")}
 
 PATHS = (
-    Path("ha-status", read=ha_status, where=Where.ACTIVE, help="List the nodes of the cluster."),
-    Path("storage/raft/configuration", read=configuration, help="List the members of the cluster."),
+    Path("ha-status", read=read_ha_status, where=Where.ACTIVE, help="List the nodes of the cluster."),
+    Path("storage/raft/configuration", read=read_configuration, help="List the members of the cluster."),
     Path("storage/raft/remove-peer", fields=_SERVER, update=remove_peer, help="Remove a node from the cluster."),
-    Path("storage/raft/promote", fields=_SERVER, update=promote, help="Let a node have a vote again."),
-    Path("storage/raft/demote", fields=_SERVER, update=demote, help="Take a node's vote for good."),
+    Path("storage/raft/promote", fields=_SERVER, update=promote_peer, help="Let a node have a vote again."),
+    Path("storage/raft/demote", fields=_SERVER, update=demote_peer, help="Take a node's vote for good."),
     Path(
         "storage/raft/autopilot/configuration",
         fields={
@@ -134,20 +134,20 @@ PATHS = (
             "min_quorum": Int("Fewer voters than this are never left by a clean-up."),
             "server_stabilization_time": Duration("How long a new member must be healthy to get its vote."),
         },
-        read=autopilot_config,
+        read=read_autopilot_config,
         update=configure_autopilot,
         help="How autopilot is set up.",
     ),
     Path(
         "storage/raft/autopilot/state",
-        read=autopilot_state,
+        read=read_autopilot_state,
         where=Where.ACTIVE,
         help="How autopilot sees the members.",
     ),
     Path(
         "storage/raft/bootstrap/challenge",
         fields=_SERVER,
-        update=challenge,
+        update=issue_join_challenge,
         unauthenticated=True,
         where=Where.ACTIVE,
         help="Make a challenge for a node that wants to join.",
@@ -162,7 +162,7 @@ PATHS = (
             "non_voter": Bool("Never give the node a vote."),
             "format": Int("The newest format of log and messages that the node reads."),
         },
-        update=answer,
+        update=verify_join_answer,
         unauthenticated=True,
         where=Where.ACTIVE,
         help="Let a node in that has answered its challenge.",

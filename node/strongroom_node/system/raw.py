@@ -38,7 +38,7 @@ def _require_accessible_path(engine: "SystemEngine", request: Request) -> str:
     return path
 
 
-async def read(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_entry(engine: "SystemEngine", request: Request) -> Response | None:
     """Read an entry. Binary values require `encoding=base64`."""
     value = engine.parts.barrier.whole.get(_require_accessible_path(engine, request))
     if value is None:
@@ -51,7 +51,7 @@ async def read(engine: "SystemEngine", request: Request) -> Response | None:
         raise BadRequest("the value is no text; ask with encoding=base64") from error
 
 
-async def write(engine: "SystemEngine", request: Request) -> None:
+async def write_entry(engine: "SystemEngine", request: Request) -> None:
     """Write an entry without validating its value."""
     path = _require_accessible_path(engine, request)
     text = str(request.get("value", ""))
@@ -68,7 +68,7 @@ def _decode_base64(text: str) -> bytes:
         raise BadRequest("value is not base64") from error
 
 
-async def delete(engine: "SystemEngine", request: Request) -> None:
+async def delete_entry(engine: "SystemEngine", request: Request) -> None:
     """Delete one entry."""
     path = _require_accessible_path(engine, request)
     with engine.parts.barrier.whole.transaction() as tx:
@@ -76,7 +76,7 @@ async def delete(engine: "SystemEngine", request: Request) -> None:
     await tx.commit()
 
 
-async def names(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_keys(engine: "SystemEngine", request: Request) -> Response | None:
     """List the keys below a prefix."""
     path = _require_accessible_path(engine, request)
     folder = path if not path or path.endswith("/") else path + "/"
@@ -97,14 +97,14 @@ _FIELDS = {
 
 PATHS = (
     # This path has no field for the key: the ACL checks the request path, so a field would bypass deny rules.
-    Path("raw", fields=_QUERY, read=read, list=names, sudo=True, help="Entries of the barrier."),
+    Path("raw", fields=_QUERY, read=read_entry, list=list_keys, sudo=True, help="Entries of the barrier."),
     Path(
         "raw/{path+}",
         fields=_FIELDS,
-        read=read,
-        update=write,
-        delete=delete,
-        list=names,
+        read=read_entry,
+        update=write_entry,
+        delete=delete_entry,
+        list=list_keys,
         sudo=True,
         help="One entry of the barrier.",
     ),

@@ -11,7 +11,7 @@ from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.ceremonies import KEPT_SECRET
+from strongroom_node.system.ceremonies import SECRET_FIELDS
 from strongroom_storage.seal.shares import decode_share
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ PATHS: Final = (
         },
         update=submit_key,
         sudo=True,
-        unrecorded=KEPT_SECRET,
+        unrecorded=SECRET_FIELDS,
         where=Where.ACTIVE,
         help="Submit a key share to a seal change.",
     ),

@@ -19,25 +19,25 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def version_history(engine: "SystemEngine", _request: Request) -> Response:
+async def list_version_history(engine: "SystemEngine", _request: Request) -> Response:
     """List the versions that have run on this cluster, with their install times."""
     history = engine.parts.settings.read("versions")
     return Response(data={"keys": list(history), "key_info": history})
 
 
-async def loggers(engine: "SystemEngine", _request: Request) -> Response:
+async def list_loggers(engine: "SystemEngine", _request: Request) -> Response:
     """Return the level of every logger."""
     return Response(data=dict(engine.core.host.log_levels()))
 
 
-async def logger(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_logger(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the level of one logger."""
     name = request.get("name")
     level = engine.core.host.log_levels().get(name)
     return None if level is None else Response(data={name: level})
 
 
-async def set_level(engine: "SystemEngine", request: Request) -> None:
+async def set_log_level(engine: "SystemEngine", request: Request) -> None:
     """Change the level of all loggers, or of one."""
     given = str(request.get("level", ""))
     level = level_named(given)
@@ -46,7 +46,7 @@ async def set_level(engine: "SystemEngine", request: Request) -> None:
     engine.core.host.set_log_level(level, request.get("name", ""))
 
 
-async def reset_level(engine: "SystemEngine", request: Request) -> None:
+async def reset_log_level(engine: "SystemEngine", request: Request) -> None:
     """Reset all loggers, or one, to the configured level."""
     engine.core.host.set_log_level("", request.get("name", ""))
 
@@ -62,7 +62,7 @@ async def read_seal_backend_status(engine: "SystemEngine", _request: Request) ->
     return plain({**health, "backends": [backend], "fully_wrapped": True})
 
 
-async def host_info(_engine: "SystemEngine", _request: Request) -> Response:
+async def read_host_info(_engine: "SystemEngine", _request: Request) -> Response:
     """Describe the host that this node runs on."""
     load = os.getloadavg()
     return Response(
@@ -80,13 +80,13 @@ async def host_info(_engine: "SystemEngine", _request: Request) -> Response:
     )
 
 
-async def metrics(engine: "SystemEngine", request: Request) -> Response:
+async def read_metrics(engine: "SystemEngine", request: Request) -> Response:
     """Return the node's metrics in Prometheus format or as a JSON summary."""
     raw = engine.parts.metrics.render(request.get("format", ""), request.headers.get("Accept", ""))
     return Response(raw=raw)
 
 
-async def in_flight(engine: "SystemEngine", _request: Request) -> Response:
+async def list_in_flight_requests(engine: "SystemEngine", _request: Request) -> Response:
     """List the requests in flight."""
     return Response(raw=EncodedResponse(200, msgspec.json.encode(engine.core.traffic.in_flight())))
 
@@ -95,33 +95,33 @@ _NAME = {"name": Text("Name of the logger.")}
 _LEVEL = {"level": Text("One of trace, debug, info, warn, error.")}
 
 PATHS = (
-    Path("version-history", list=version_history, help="List the versions that ran on this cluster."),
+    Path("version-history", list=list_version_history, help="List the versions that ran on this cluster."),
     Path(
         "loggers",
         fields=_LEVEL,
-        read=loggers,
-        update=set_level,
-        delete=reset_level,
+        read=list_loggers,
+        update=set_log_level,
+        delete=reset_log_level,
         where=Where.OWN,
         help="Levels of all loggers of this node.",
     ),
     Path(
         "loggers/{name}",
         fields={**_NAME, **_LEVEL},
-        read=logger,
-        update=set_level,
-        delete=reset_level,
+        read=read_logger,
+        update=set_log_level,
+        delete=reset_log_level,
         where=Where.OWN,
         help="Level of one logger of this node.",
     ),
     Path(
         "metrics",
         fields={"format": Text("prometheus, or nothing for JSON.", query=True)},
-        read=metrics,
+        read=read_metrics,
         where=Where.OWN,
         help="Metrics of this node.",
     ),
-    Path("in-flight-req", read=in_flight, where=Where.OWN, help="Requests under way on this node."),
+    Path("in-flight-req", read=list_in_flight_requests, where=Where.OWN, help="Requests under way on this node."),
     Path("seal-backend-status", read=read_seal_backend_status, where=Where.OWN, help="Health of this node's seal."),
-    Path("host-info", read=host_info, where=Where.OWN, help="Describe the machine of this node."),
+    Path("host-info", read=read_host_info, where=Where.OWN, help="Describe the machine of this node."),
 )

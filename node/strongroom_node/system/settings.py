@@ -21,11 +21,11 @@ if TYPE_CHECKING:
 SETTINGS_MAX: Final = 1000
 """Maximum settings per response, which then has a few hundred KiB."""
 
-SLICE: Final = 32
+SETTINGS_PER_SLICE: Final = 32
 """Settings read between yields to the event loop."""
 
 
-class Place(NamedTuple):
+class SettingPosition(NamedTuple):
     """A setting's position in the response order: its mount, the index of its path declaration, and its name."""
 
     mount: str
@@ -33,7 +33,7 @@ class Place(NamedTuple):
     name: str
 
 
-async def settings(engine: "SystemEngine", request: Request) -> Response:
+async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     """Return the settings that the token may read, by path and without secret fields."""
     if request.auth is None:
         raise PermissionDenied
@@ -44,9 +44,9 @@ async def settings(engine: "SystemEngine", request: Request) -> Response:
     found: dict[str, Any] = {}
     warnings: list[str] = []
     number, readable, last = 0, 0, ""
-    async for route, path, name in _iter_settings(router, _place(router, after) if after else None):
+    async for route, path, name in _iter_settings(router, _locate_setting(router, after) if after else None):
         number += 1
-        if number % SLICE == 0:
+        if number % SETTINGS_PER_SLICE == 0:
             await asyncio.sleep(0)
         whole = route.mount.path + _fill_pattern(path, name)
         if not _is_read_allowed(router, acl, path, whole):
@@ -64,7 +64,7 @@ async def settings(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"settings": found}, warnings=warnings)
 
 
-async def _iter_settings(router: Router, after: Place | None) -> AsyncIterator[tuple[Route, Path, str]]:
+async def _iter_settings(router: Router, after: SettingPosition | None) -> AsyncIterator[tuple[Route, Path, str]]:
     """Yield all settings in order, starting after the given position."""
     for route in sorted(router.all(), key=lambda route: route.mount.path):
         for number, path in enumerate(route.table.paths):
@@ -73,17 +73,17 @@ async def _iter_settings(router: Router, after: Place | None) -> AsyncIterator[t
             if after is not None and (route.mount.path, number) < after[:2]:
                 continue
             for name in await _list_setting_names(route, path):
-                if after is None or Place(route.mount.path, number, name) > after:
+                if after is None or SettingPosition(route.mount.path, number, name) > after:
                     yield route, path, name
 
 
-def _place(router: Router, whole: str) -> Place:
+def _locate_setting(router: Router, whole: str) -> SettingPosition:
     """Convert a setting's path to its position, even if the setting no longer exists. Raises BadRequest."""
     route = router.find(whole)
     found = None if route is None else route.match(whole[len(route.mount.path) :], Operation.READ)
     if route is None or found is None or not found[0].setting:
         raise BadRequest("after must be the path of a setting")
-    return Place(route.mount.path, route.table.paths.index(found[0]), next(iter(found[1].values()), ""))
+    return SettingPosition(route.mount.path, route.table.paths.index(found[0]), next(iter(found[1].values()), ""))
 
 
 async def _list_setting_names(route: Route, path: Path) -> list[str]:
@@ -137,7 +137,7 @@ PATHS = (
     Path(
         "settings",
         fields={**PAGE_FIELDS, "after": Text("Begin behind this path; `after` of the answer before.", query=True)},
-        read=settings,
+        read=export_settings,
         answer={
             "settings": Map("What is set, by path."),
             "after": Text("Where to go on; only if there are more."),

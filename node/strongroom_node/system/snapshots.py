@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 GZIP = "application/gzip"
 
 
-def archives_of(engine: "SystemEngine") -> Archives:
+def require_snapshot_support(engine: "SystemEngine") -> Archives:
     """Return the component that saves and restores snapshots. Raises UnsupportedPath with single-node storage."""
     archives = engine.core.cluster.archives
     if archives is None:
@@ -22,23 +22,23 @@ def archives_of(engine: "SystemEngine") -> Archives:
     return archives
 
 
-async def save(engine: "SystemEngine", _request: Request) -> Response:
+async def save_snapshot(engine: "SystemEngine", _request: Request) -> Response:
     """Stream a snapshot archive."""
-    return Response(stream=Stream(archives_of(engine).snapshots.pieces(), GZIP))
+    return Response(stream=Stream(require_snapshot_support(engine).snapshots.pieces(), GZIP))
 
 
-async def restore(engine: "SystemEngine", request: Request) -> None:
+async def restore_snapshot(engine: "SystemEngine", request: Request) -> None:
     """Restore a snapshot, which must have been taken under the cluster's current keys."""
     await _restore_snapshot(engine, request, is_forced=False)
 
 
-async def restore_forced(engine: "SystemEngine", request: Request) -> None:
+async def force_restore_snapshot(engine: "SystemEngine", request: Request) -> None:
     """Restore a snapshot, even one that was taken under different keys."""
     await _restore_snapshot(engine, request, is_forced=True)
 
 
 async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forced: bool) -> None:
-    archives = archives_of(engine)
+    archives = require_snapshot_support(engine)
     if request.upload is None:
         raise BadRequest("no snapshot given: it is the body of the request")
     await archives.restorer.restore(request.upload, is_forced=is_forced)
@@ -47,8 +47,8 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
 PATHS = (
     Path(
         "storage/raft/snapshot",
-        read=save,
-        update=restore,
+        read=save_snapshot,
+        update=restore_snapshot,
         where=Where.OWN,
         help="Save a snapshot of the cluster, or restore one.",
         description=(
@@ -58,7 +58,7 @@ PATHS = (
     ),
     Path(
         "storage/raft/snapshot-force",
-        update=restore_forced,
+        update=force_restore_snapshot,
         where=Where.OWN,
         help="Restore a snapshot that was made under other keys.",
         description="Afterwards every node is sealed, until it is opened with the keys of the snapshot.",

@@ -15,25 +15,25 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def wrap(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+async def wrap_data(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Echo the request data, which the pipeline then wraps."""
     if not request.wrap_ttl:
         raise BadRequest("endpoint requires response wrapping to be used")
     return Response(data=dict(request.data))
 
 
-async def unwrap(engine: "SystemEngine", request: Request) -> Response | None:
+async def unwrap_response(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the wrapped response as it would originally have been sent."""
     body = await engine.parts.wrapping.unwrap(request, request.get("token", ""))
     return Response(raw=EncodedResponse(200, body)) if body else None
 
 
-async def rewrap(engine: "SystemEngine", request: Request) -> Response:
+async def rewrap_response(engine: "SystemEngine", request: Request) -> Response:
     """Move a wrapped response to a new wrapping token."""
     return await engine.parts.wrapping.rewrap(request.get("token", "") or request.token)
 
 
-async def lookup(engine: "SystemEngine", request: Request) -> Response:
+async def lookup_wrapping_token(engine: "SystemEngine", request: Request) -> Response:
     """Return a wrapping token's creation path, creation time and TTL."""
     token = request.get("token", "") or request.token
     if not token:
@@ -48,7 +48,7 @@ async def lookup(engine: "SystemEngine", request: Request) -> Response:
     )
 
 
-async def public_key(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+async def read_public_key(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Return the public key for JWT wrapping tokens in Vault's format: its coordinates as two large integers."""
     x, y = await engine.parts.wrapping.public_key()
     data = {"jwt_x": msgspec.Raw(str(x).encode()), "jwt_y": msgspec.Raw(str(y).encode()), "jwt_curve": "p521"}
@@ -58,17 +58,17 @@ async def public_key(engine: "SystemEngine", request: Request) -> Response:  # n
 _TOKEN: Final[dict[str, Field]] = {"token": Text("The wrapping token; else the request's own.", secret=True)}
 
 PATHS: Final = (
-    Path("wrapping/wrap", update=wrap, arbitrary=True, help="Wrap any JSON object."),
-    Path("wrapping/unwrap", fields=_TOKEN, update=unwrap, help="Get what was wrapped, once."),
-    Path("wrapping/rewrap", fields=_TOKEN, update=rewrap, help="Get another token for what was wrapped."),
+    Path("wrapping/wrap", update=wrap_data, arbitrary=True, help="Wrap any JSON object."),
+    Path("wrapping/unwrap", fields=_TOKEN, update=unwrap_response, help="Get what was wrapped, once."),
+    Path("wrapping/rewrap", fields=_TOKEN, update=rewrap_response, help="Get another token for what was wrapped."),
     Path(
         "wrapping/lookup",
         fields=_TOKEN,
-        read=lookup,
-        update=lookup,
+        read=lookup_wrapping_token,
+        update=lookup_wrapping_token,
         where=Where.ANY,
         unauthenticated=True,
         help="Look up a wrapping token.",
     ),
-    Path("wrapping/pubkey", read=public_key, unauthenticated=True, help="The key of wrapping tokens in JWT form."),
+    Path("wrapping/pubkey", read=read_public_key, unauthenticated=True, help="The key of wrapping tokens in JWT form."),
 )

@@ -13,11 +13,11 @@ from strongroom_cluster.forwarding.outcome import Forwarded
 from strongroom_node.audit.writer import RecordLost
 from strongroom_node.ha.gateway import KIND, REQUEST
 from strongroom_node.ha.wire import decode_request, encode_answer
-from strongroom_node.http.deferred_body import leave
-from strongroom_node.http.error_response import answer_to
-from strongroom_node.http.response import of_response
+from strongroom_node.http.deferred_body import defer_forwarded_body
+from strongroom_node.http.error_response import build_exception_response
+from strongroom_node.http.response import encode_response
 from strongroom_node.http.server.listener import Listener
-from strongroom_node.http.wire.head import Head
+from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.errors import RedirectToActive
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.telemetry.log import LEVELS, Log
@@ -79,12 +79,12 @@ class Answers:
         except RedirectToActive as error:
             return Reply({REDIRECT: error.address}, b"")
         except Exception as error:  # noqa: BLE001 -- the process boundary: every error becomes a response
-            return encode_answer(answer_to(error))
+            return encode_answer(build_exception_response(error))
 
     def take_back(self, message: bytes, client: socket.socket) -> None:
         """Serve a connection that a worker has handed back."""
         number, peer = read_connection(message)
-        self._listeners[number].welcome(client, peer, is_inside=True)
+        self._listeners[number].adopt_connection(client, peer, is_inside=True)
 
     def write(self, process: "Process", message: bytes) -> None:
         """Write a worker's log message."""
@@ -95,16 +95,16 @@ class Answers:
     # --- handlers by message kind
 
     async def _handle_request(self, _process: "Process", payload: bytes) -> Reply:
-        request = decode_request(payload, leave)
-        answer = of_response(request.id, await self._core.traffic.handle(request))
+        request = decode_request(payload, defer_forwarded_body)
+        answer = encode_response(request.id, await self._core.traffic.handle(request))
         return encode_answer(answer, request.index)
 
     async def _handle_local_request(self, _process: "Process", payload: bytes) -> Reply:
         number, method, headers, path, query, body = msgpack.decode(
             payload, type=tuple[int, str, dict[str, str], str, str, bytes]
         )
-        head = Head(method, "", CIMultiDictProxy(CIMultiDict(headers)), len(body), keeps_alive=True)
-        answer = self._listeners[number].responder.describe(head, body, path, query)
+        head = RequestHead(method, "", CIMultiDictProxy(CIMultiDict(headers)), len(body), keeps_alive=True)
+        answer = self._listeners[number].responder.handle_local_endpoint(head, body, path, query)
         return encode_answer(answer if isinstance(answer, EncodedResponse) else await answer)
 
     async def _order(self, _process: "Process", _payload: bytes) -> Reply:

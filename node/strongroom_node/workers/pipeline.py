@@ -23,23 +23,23 @@ from strongroom_node.core.settings import Settings
 from strongroom_node.ha.gateway import Forward, Gateway, Run
 from strongroom_node.ha.index_header import Wanted
 from strongroom_node.ha.log import Log
-from strongroom_node.http.error_response import answer_to
+from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.responder import Responder
-from strongroom_node.http.server.acceptor import Deal
-from strongroom_node.http.server.connection import Connection
-from strongroom_node.http.server.relay import message_bytes, relay
+from strongroom_node.http.server.acceptor import DispatchConnection
+from strongroom_node.http.server.connection import HTTPConnection
+from strongroom_node.http.server.relay import relay_connection, serialize_request
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.http.upload import PATHS as SNAPSHOTS
-from strongroom_node.http.upload import Incoming
-from strongroom_node.http.wire.head import Head
+from strongroom_node.http.upload import UPLOAD_PATHS as SNAPSHOTS
+from strongroom_node.http.upload import IncomingUpload
+from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import RedirectToActive
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
-from strongroom_node.system.paths import system_type
+from strongroom_node.system.paths import declare_system_type
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.audit import SentRecords
 from strongroom_node.workers.channel import pair
@@ -121,7 +121,7 @@ def make_inner(mirror: Mirror, config: CoreConfig, sender: InsideSender, tally: 
     settings = Settings(mirror.barrier)
     audit = AuditBroker(DeviceTable(mirror.barrier), SentRecords(keep), partial(settings.read, "audited-headers"))
     parts = make_parts(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active)
-    parts.plugins.provide(_route_to_core(system_type(parts, None)))
+    parts.plugins.provide(_route_to_core(declare_system_type(parts, None)))
     pipeline = Pipeline(parts, Logins(parts), _raise_not_active)
     gateway = InnerGateway(mirror.log, pipeline.handle, parts, forward)
     mirror.log.on_replaced.append(parts.router.forget)
@@ -141,7 +141,7 @@ def _route_to_core(kind: EngineType) -> EngineType:
 class InnerResponder(Responder):
     """A worker's responder. The core process handles requests for the node's own status."""
 
-    def __init__(self, inner: Inner, settings: ListenerSettings, number: int, give_back: Deal) -> None:
+    def __init__(self, inner: Inner, settings: ListenerSettings, number: int, give_back: DispatchConnection) -> None:
         """Initialize the responder for the node's listener with index `number`.
 
         `give_back` hands a connection to the core process.
@@ -152,33 +152,33 @@ class InnerResponder(Responder):
         self._number = number
         self._give_back = give_back
 
-    def begin(
-        self, head: Head, body: bytes, connection: Connection, upload: Incoming | None = None
+    def start_response(
+        self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: IncomingUpload | None = None
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Start handling a request. Relay the connection to the core process for a path in `PASSED_THROUGH`."""
         if head.target.partition("?")[0] in PASSED_THROUGH:
             if not head.knows_chunks:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path takes HTTP/1.1")
-            start = message_bytes(head, body if upload is None else None)
-            return self._pass_through(connection, start + connection.release())
+            start = serialize_request(head, body if upload is None else None)
+            return self._pass_through(connection, start + connection.detach_transport())
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
             self._look()
-        return super().begin(head, body, connection, upload)
+        return super().start_response(head, body, connection, upload)
 
-    async def _pass_through(self, connection: Connection, arrived: bytes) -> EncodedResponse:
+    async def _pass_through(self, connection: HTTPConnection, arrived: bytes) -> EncodedResponse:
         ours, theirs = pair(socket.SOCK_STREAM)
         with theirs:
             is_taken = self._give_back(theirs, connection.peer)
         if is_taken:
-            await relay(connection, arrived, ours)
+            await relay_connection(connection, arrived, ours)
         else:
             ours.close()
             connection.transport.abort()
         return EncodedResponse(200)  # never sent: the connection was handed over
 
-    def describe(
+    def handle_local_endpoint(
         self,
-        head: Head,
+        head: RequestHead,
         body: bytes,
         path: str,
         query: str,
@@ -194,4 +194,4 @@ class InnerResponder(Responder):
         try:
             return await self._gateway.send(TELL, asked)
         except Exception as error:  # noqa: BLE001 -- the HTTP edge: every error becomes a response
-            return answer_to(error)
+            return build_exception_response(error)

@@ -106,7 +106,7 @@ class Service:
         for number, told in enumerate(orders.settings.listeners):
             responder = InnerResponder(inner, listener_of(told), number, partial(self._return_connection, number))
             listener = Listener(responder)
-            listener.attend()
+            listener.start_without_socket()
             self._listeners.append(listener)
         self._log.verbosity = orders.settings.verbosity
         return True
@@ -177,9 +177,9 @@ class Service:
         settings = msgpack.decode(answer.payload, type=Settings)
         self._log.verbosity = settings.verbosity
         for listener, told in zip(self._listeners, settings.listeners, strict=True):
-            listener.apply(listener_of(told))
+            listener.apply_settings(listener_of(told))
             try:
-                listener.reload()
+                listener.reload_certificates()
             except TLSInvalid as error:
                 _log.error("certificate was not reloaded", listener=listener.settings.label, reason=str(error))
 
@@ -188,7 +188,7 @@ class Service:
     def _handle_message(self, message: bytes, client: socket.socket | None) -> None:
         if client is not None:
             number, peer = read_connection(message)
-            self._listeners[number].welcome(client, peer)
+            self._listeners[number].adopt_connection(client, peer)
         elif message == NEWS:
             self._background.start("settings", self._reload_settings)
         elif message == SEAL:

@@ -3,20 +3,20 @@ from pathlib import Path
 import pytest
 from support.fake_vault import FakeVault
 
-from strongroom_node.cli.completion import candidates
+from strongroom_node.cli.completion import list_candidates
 
 
 def test_candidates() -> None:
-    assert candidates("vault st") == ["status"]
-    assert candidates("vault kv me") == ["metadata"]
-    assert candidates("vault kv metadata ") == ["delete", "get", "patch", "put"]
-    assert "-format" in candidates("vault read -fo")
-    assert candidates("vault read -format=j") == ["-format=json"]
-    assert candidates("vault read -format js") == ["json"]
-    assert candidates("vault login -method userp") == ["userpass"]
-    assert candidates("vault nope ") == []
-    assert "read" in candidates("vault ")
-    assert "version" not in candidates("vault v")
+    assert list_candidates("vault st") == ["status"]
+    assert list_candidates("vault kv me") == ["metadata"]
+    assert list_candidates("vault kv metadata ") == ["delete", "get", "patch", "put"]
+    assert "-format" in list_candidates("vault read -fo")
+    assert list_candidates("vault read -format=j") == ["-format=json"]
+    assert list_candidates("vault read -format js") == ["json"]
+    assert list_candidates("vault login -method userp") == ["userpass"]
+    assert list_candidates("vault nope ") == []
+    assert "read" in list_candidates("vault ")
+    assert "version" not in list_candidates("vault v")
 
 
 def test_answers_the_shell(strongroom) -> None:

@@ -10,9 +10,9 @@ from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli import drill_load
 from strongroom_node.cli.commands import drill
-from strongroom_node.cli.drill_load import Figures, Sample, summarize
+from strongroom_node.cli.drill_load import OperationStats, RequestSample, summarize_samples
 from strongroom_node.cli.drill_route import find_reachable_standbys, is_active_node
-from strongroom_node.cli.progress import Progress
+from strongroom_node.cli.progress import ProgressLine
 
 MOUNT = "strongroom-drill/"
 STARTED = {
@@ -161,20 +161,23 @@ def test_a_tls_client_is_never_sent_to_a_plain_address(vault, monkeypatch):
 @pytest.mark.parametrize(
     ("samples", "expected"),
     [
-        ([Sample(1), Sample(3, "503"), Sample(9), Sample(7)], Figures(4, {"503": 1}, 6)),
-        ([Sample(1), Sample(2), Sample(15)], Figures(3, {}, 8)),
-        ([], Figures(0, {}, 10)),
+        (
+            [RequestSample(1), RequestSample(3, "503"), RequestSample(9), RequestSample(7)],
+            OperationStats(4, {"503": 1}, 6),
+        ),
+        ([RequestSample(1), RequestSample(2), RequestSample(15)], OperationStats(3, {}, 8)),
+        ([], OperationStats(0, {}, 10)),
     ],
 )
 def test_the_longest_gap_includes_an_outage_that_never_ends(samples, expected):
-    assert summarize(samples, 0, 10) == expected
+    assert summarize_samples(samples, 0, 10) == expected
 
 
 def test_the_progress_bar_is_shown_only_on_a_terminal():
     pipe, terminal = io.StringIO(), io.StringIO()
     terminal.isatty = lambda: True
     for stream in (pipe, terminal):
-        with Progress(stream) as progress:
+        with ProgressLine(stream) as progress:
             progress.show_bar("Recovering", 0.5)
     assert pipe.getvalue() == ""
     assert f"[{'#' * 15}{'.' * 15}]  50% Recovering" in terminal.getvalue()

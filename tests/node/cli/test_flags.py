@@ -30,22 +30,22 @@ def parse(*words: str, **environment: str):
 @pytest.mark.parametrize("words", [["-field=x"], ["--field=x"], ["-field", "x"], ["--field", "x"]])
 def test_spellings(words: list[str]) -> None:
     parsed = parse(*words, "path")
-    assert parsed.flags.text("field") == "x"
+    assert parsed.flags.get_string("field") == "x"
     assert parsed.arguments == ["path"]
 
 
 @pytest.mark.parametrize(("word", "value"), [("-f", True), ("-force", True), ("-f=false", False), ("--force=0", False)])
 def test_booleans_take_no_word(word: str, value: bool) -> None:
     parsed = parse(word, "path")
-    assert parsed.flags.on("force") is value
-    assert parsed.flags.given("force")
+    assert parsed.flags.get_bool("force") is value
+    assert parsed.flags.is_provided("force")
     assert parsed.arguments == ["path"]
 
 
 def test_flags_after_arguments() -> None:
     parsed = parse("path", "-field", "x", "a=b", "-f")
-    assert parsed.flags.text("field") == "x"
-    assert parsed.flags.on("force")
+    assert parsed.flags.get_string("field") == "x"
+    assert parsed.flags.get_bool("force")
     assert parsed.arguments == ["path", "a=b"]
     assert parsed.unparsed == []
 
@@ -66,30 +66,30 @@ def test_one_dash_is_an_argument() -> None:
 
 def test_values_may_look_like_flags() -> None:
     parsed = parse("-limit", "-5", "-field", "-f")
-    assert parsed.flags.number("limit") == -5
-    assert parsed.flags.text("field") == "-f"
-    assert not parsed.flags.on("force")
+    assert parsed.flags.get_int("limit") == -5
+    assert parsed.flags.get_string("field") == "-f"
+    assert not parsed.flags.get_bool("force")
 
 
 def test_repeated_flags() -> None:
     flags = parse("-policy=a", "-policy", "b,c", "-metadata=a=b=c", "-metadata=d=", "-field=1", "-field=2").flags
-    assert flags.many("policy") == ["a", "b,c"]
-    assert flags.pairs("metadata") == {"a": "b=c", "d": ""}
-    assert flags.text("field") == "2"
+    assert flags.get_list("policy") == ["a", "b,c"]
+    assert flags.get_pairs("metadata") == {"a": "b=c", "d": ""}
+    assert flags.get_string("field") == "2"
 
 
 def test_defaults_and_environment() -> None:
-    assert parse().flags.number("limit") == -1
-    assert parse().flags.text("format") == "table"
-    assert parse(VAULT_FORMAT="json").flags.text("format") == "json"
-    assert parse(VAULT_FORMAT="json", BAO_FORMAT="yaml").flags.text("format") == "yaml"
-    assert parse("-format=raw", VAULT_FORMAT="json").flags.text("format") == "raw"
-    assert not parse(VAULT_FORMAT="json").flags.given("format")
+    assert parse().flags.get_int("limit") == -1
+    assert parse().flags.get_string("format") == "table"
+    assert parse(VAULT_FORMAT="json").flags.get_string("format") == "json"
+    assert parse(VAULT_FORMAT="json", BAO_FORMAT="yaml").flags.get_string("format") == "yaml"
+    assert parse("-format=raw", VAULT_FORMAT="json").flags.get_string("format") == "raw"
+    assert not parse(VAULT_FORMAT="json").flags.is_provided("format")
 
 
 def test_durations() -> None:
-    assert parse("-ttl=1h").flags.number("ttl") == HOUR
-    assert parse("-ttl=3600").flags.number("ttl") == HOUR
+    assert parse("-ttl=1h").flags.get_int("ttl") == HOUR
+    assert parse("-ttl=3600").flags.get_int("ttl") == HOUR
 
 
 @pytest.mark.parametrize(

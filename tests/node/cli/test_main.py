@@ -7,19 +7,19 @@ import sys
 import pytest
 from support.fake_vault import FakeVault
 
-from strongroom_node.cli.command import Command, Entry, Group
-from strongroom_node.cli.help import command_help
-from strongroom_node.cli.lookup import LEGACY, find, load
-from strongroom_node.cli.tree import COMMANDS, Node
+from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
+from strongroom_node.cli.help import format_command_help
+from strongroom_node.cli.lookup import LEGACY, find_command, load_command
+from strongroom_node.cli.tree import COMMANDS, CommandNode
 
 HEAVY = {"aiohttp", "cryptography", "pysyncobj", "yaml", "msgspec", "structlog", "lmdb", "click", "argparse"}
 HEAVY |= {"asyncio", "pathlib", "subprocess", "urllib.request", "inspect", "dataclasses", "tempfile", "difflib"}
 
 
-def leaves(nodes: dict[str, Node], prefix: str = "") -> list[tuple[str, Entry]]:
-    found: list[tuple[str, Entry]] = []
+def leaves(nodes: dict[str, CommandNode], prefix: str = "") -> list[tuple[str, CommandEntry]]:
+    found: list[tuple[str, CommandEntry]] = []
     for name, node in nodes.items():
-        if isinstance(node, Group):
+        if isinstance(node, CommandGroup):
             found += leaves(node.children, f"{prefix}{name} ")
         else:
             found.append((prefix + name, node))
@@ -30,13 +30,13 @@ LEAVES = leaves(COMMANDS)
 
 
 @pytest.mark.parametrize(("name", "entry"), LEAVES, ids=[name for name, _ in LEAVES])
-def test_every_command_loads_and_has_help(name: str, entry: Entry) -> None:
-    command = load(entry)
+def test_every_command_loads_and_has_help(name: str, entry: CommandEntry) -> None:
+    command = load_command(entry)
     assert isinstance(command, Command)
-    flags = command.all_flags()
+    flags = command.list_flags()
     names = [word for flag in flags for word in (flag.name, *flag.aliases)]
     assert len(names) == len(set(names))
-    text = command_help("vault", name, command, flags)
+    text = format_command_help("vault", name, command, flags)
     assert text.startswith(f"Usage: vault {name}")
     for line in text.splitlines():
         assert len(line) <= 120
@@ -47,8 +47,8 @@ def test_every_command_loads_and_has_help(name: str, entry: Entry) -> None:
 
 def test_old_names_lead_to_commands() -> None:
     for old, new in LEGACY.items():
-        found = find([old])
-        assert isinstance(found.node, Entry)
+        found = find_command([old])
+        assert isinstance(found.node, CommandEntry)
         assert (found.name, found.legacy) == (new, old)
 
 

@@ -18,8 +18,8 @@ from support.fake_vault import FakeVault
 from strongroom_cluster.archive.layout import Facts, SumsSeal
 from strongroom_cluster.archive.writer import Archive
 from strongroom_cluster.raft.membership import Members
-from strongroom_node.cli.archive import ArchiveBroken, read_archive
-from strongroom_node.cli.progress import Counted, Progress, readable
+from strongroom_node.cli.archive import CorruptArchive, read_archive
+from strongroom_node.cli.progress import CountingReader, ProgressLine, format_bytes
 from strongroom_storage.backends.inmem import InmemBackend
 
 SNAPSHOT = ("operator", "raft", "snapshot")
@@ -271,7 +271,7 @@ def test_archives_of_other_servers_are_read(strongroom, tmp_path: Path) -> None:
 
 
 def broken(data: bytes) -> str:
-    with pytest.raises(ArchiveBroken) as caught:
+    with pytest.raises(CorruptArchive) as caught:
         read_archive(io.BytesIO(data))
     return str(caught.value)
 
@@ -285,7 +285,7 @@ def test_cut_or_edited_anywhere_it_is_broken() -> None:
         data = WHOLE[:at] + bytes([WHOLE[at] ^ 0x10]) + WHOLE[at + 1 :]
         try:
             assert read_archive(io.BytesIO(data)) == good
-        except ArchiveBroken:
+        except CorruptArchive:
             continue
 
 
@@ -320,13 +320,13 @@ class Terminal(io.StringIO):
 def test_progress_is_for_terminals() -> None:
     moments = iter([0.0, 0.1, 0.3, 0.31])
     screen = Terminal()
-    with Progress(screen, lambda: next(moments)) as progress:
+    with ProgressLine(screen, lambda: next(moments)) as progress:
         for done in (10, 20, 30_000, 40_000):
             progress.show("Sending", done, 50_000_000)
     lines = [line.rstrip() for line in screen.getvalue().split("\r")]
     assert lines == ["", "Sending: 10 B of 50.0 MB", "Sending: 30.0 kB of 50.0 MB", "", ""]
     script = io.StringIO()
-    with Progress(script) as progress:
+    with ProgressLine(script) as progress:
         progress.show("Sending", 10)
     assert script.getvalue() == ""
 
@@ -336,7 +336,7 @@ def test_a_counted_file_tells_where_it_is(tmp_path: Path) -> None:
     path.write_bytes(bytes(1000))
     seen: list[int] = []
     with path.open("rb") as file:
-        counted = Counted(file, seen.append)
+        counted = CountingReader(file, seen.append)
         assert len(counted.read(600)) == 600
         counted.seek(0)
         assert len(counted.read()) == 1000
@@ -345,7 +345,7 @@ def test_a_counted_file_tells_where_it_is(tmp_path: Path) -> None:
 
 
 def test_sizes_for_people() -> None:
-    assert [readable(count) for count in (0, 999, 1000, 12_345_678, 5 * 10**12)] == [
+    assert [format_bytes(count) for count in (0, 999, 1000, 12_345_678, 5 * 10**12)] == [
         "0 B", "999 B", "1.0 kB", "12.3 MB", "5.0 TB"
     ]  # fmt: skip
 

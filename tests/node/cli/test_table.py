@@ -4,25 +4,32 @@ import pty
 import termios
 
 from strongroom_node.cli.streams import Streams
-from strongroom_node.cli.table import banner, columns, fitted, key_value, map_banner, table
+from strongroom_node.cli.table import (
+    align_columns,
+    fit_table,
+    format_banner,
+    format_key_value_table,
+    format_map_banner,
+    format_table,
+)
 
 
 def test_columns() -> None:
-    assert table(("Path", "Type"), [("secret/", "kv"), ("sys/", "")]) == (
+    assert format_table(("Path", "Type"), [("secret/", "kv"), ("sys/", "")]) == (
         "Path       Type\n----       ----\nsecret/    kv\nsys/       n/a"
     )
-    assert key_value([("a", "multi\nline")]) == "Key    Value\n---    -----\na      multi\nline"
-    assert columns([["∞", "x"], ["ab", "y"]]) == "∞     x\nab    y"
+    assert format_key_value_table([("a", "multi\nline")]) == "Key    Value\n---    -----\na      multi\nline"
+    assert align_columns([["∞", "x"], ["ab", "y"]]) == "∞     x\nab    y"
 
 
 def test_banners() -> None:
-    assert banner("Secret Path", len("secret/data/b")) == "== Secret Path =="
-    assert banner("Secret Path", len("secret/data/shared/app")) == "===== Secret Path ====="
-    assert map_banner("Metadata", ["custom_metadata"]) == "======= Metadata ======="
-    assert map_banner("Metadata", ["current_metadata_version"]) == "============ Metadata ============"
-    assert map_banner("Version 1", ["deletion_time"]) == "====== Version 1 ======"
-    assert map_banner("Data", ["k"]) == "== Data =="
-    assert map_banner("Data", []) == "== Data =="
+    assert format_banner("Secret Path", len("secret/data/b")) == "== Secret Path =="
+    assert format_banner("Secret Path", len("secret/data/shared/app")) == "===== Secret Path ====="
+    assert format_map_banner("Metadata", ["custom_metadata"]) == "======= Metadata ======="
+    assert format_map_banner("Metadata", ["current_metadata_version"]) == "============ Metadata ============"
+    assert format_map_banner("Version 1", ["deletion_time"]) == "====== Version 1 ======"
+    assert format_map_banner("Data", ["k"]) == "== Data =="
+    assert format_map_banner("Data", []) == "== Data =="
 
 
 MOUNTS = [("secret/", "kv", "key-value store for the teams of the company"), ("sys/", "system", "")]
@@ -30,8 +37,8 @@ MOUNTS = [("secret/", "kv", "key-value store for the teams of the company"), ("s
 
 def test_a_narrow_terminal_wraps_the_last_column() -> None:
     header = ("Path", "Type", "Description")
-    assert fitted(header, MOUNTS, 200) == table(header, MOUNTS)
-    assert fitted(header, MOUNTS, 45) == (
+    assert fit_table(header, MOUNTS, 200) == format_table(header, MOUNTS)
+    assert fit_table(header, MOUNTS, 45) == (
         "Path       Type      Description\n"
         "----       ----      -----------\n"
         "secret/    kv        key-value store for the\n"
@@ -41,7 +48,7 @@ def test_a_narrow_terminal_wraps_the_last_column() -> None:
 
 
 def test_a_terminal_too_narrow_for_that_has_a_block_for_each_row() -> None:
-    assert fitted(("Path", "Type", "Description"), MOUNTS[1:] * 2, 25) == (
+    assert fit_table(("Path", "Type", "Description"), MOUNTS[1:] * 2, 25) == (
         "Path           sys/\nType           system\nDescription    n/a\n\n"
         "Path           sys/\nType           system\nDescription    n/a"
     )

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_node.cli.token_helper import FileTokenHelper, ProgramTokenHelper, TokenHelperFailed, token_helper
+from strongroom_node.cli.token_helper import FileTokenHelper, ProgramTokenHelper, TokenHelperFailed, load_token_helper
 
 
 def test_file_is_private_and_bare(tmp_path: Path) -> None:
-    helper = token_helper({"HOME": str(tmp_path)})
+    helper = load_token_helper({"HOME": str(tmp_path)})
     assert helper.get() == ""
     helper.store("hvs.abc")
     path = tmp_path / ".vault-token"
@@ -41,13 +41,13 @@ def test_a_planted_link_is_not_followed(tmp_path: Path) -> None:
 
 def test_newline_at_the_end_is_ignored(tmp_path: Path) -> None:
     (tmp_path / ".vault-token").write_text("hvs.abc\n")
-    assert token_helper({"HOME": str(tmp_path)}).get() == "hvs.abc"
+    assert load_token_helper({"HOME": str(tmp_path)}).get() == "hvs.abc"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_a_token_that_an_editor_saved(tmp_path: Path, encoding: str) -> None:
     (tmp_path / ".vault-token").write_bytes("hvs.abc\r\n".encode(encoding))
-    assert token_helper({"HOME": str(tmp_path)}).get() == "hvs.abc"
+    assert load_token_helper({"HOME": str(tmp_path)}).get() == "hvs.abc"
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_a_file_without_a_token_is_named(tmp_path: Path, content: bytes, reason:
     path = tmp_path / ".vault-token"
     path.write_bytes(content)
     with pytest.raises(TokenHelperFailed) as failed:
-        token_helper({"HOME": str(tmp_path)}).get()
+        load_token_helper({"HOME": str(tmp_path)}).get()
     assert str(path) in str(failed.value)
     assert reason in str(failed.value)
 
@@ -82,7 +82,7 @@ def test_external_program(tmp_path: Path) -> None:
         tmp_path,
         f'case "$1" in get) cat {store} 2>/dev/null;; store) cat > {store};; esac; exit 0',
     )
-    helper = token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"], "VAULT_ADDR": "http://v"})
+    helper = load_token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"], "VAULT_ADDR": "http://v"})
     assert isinstance(helper, ProgramTokenHelper)
     assert helper.get() == ""
     helper.store("hvs.abc")
@@ -92,7 +92,7 @@ def test_external_program(tmp_path: Path) -> None:
 
 def test_external_program_that_fails(tmp_path: Path) -> None:
     program(tmp_path, "echo broken >&2; exit 3")
-    helper = token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"]})
+    helper = load_token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"]})
     with pytest.raises(TokenHelperFailed, match="broken: exit status 3") as failed:
         helper.store("hvs.abc")
     assert "hvs.abc" not in str(failed.value)
@@ -110,7 +110,7 @@ def test_external_program_that_fails(tmp_path: Path) -> None:
 )
 def test_a_configuration_as_people_save_it(tmp_path: Path, content: bytes) -> None:
     (tmp_path / ".vault").write_bytes(content)
-    helper = token_helper({"HOME": str(tmp_path)})
+    helper = load_token_helper({"HOME": str(tmp_path)})
     assert isinstance(helper, ProgramTokenHelper)
     assert helper.path == "/x"
 
@@ -120,19 +120,19 @@ def test_a_configuration_that_cannot_be_read_is_named(tmp_path: Path, content: b
     """Without a word, the token would go to a file that its owner does not want."""
     (tmp_path / ".vault").write_bytes(content)
     with pytest.raises(TokenHelperFailed, match=r"\.vault: .*2"):
-        token_helper({"HOME": str(tmp_path)})
+        load_token_helper({"HOME": str(tmp_path)})
 
 
 def test_external_program_must_be_absolute(tmp_path: Path) -> None:
     (tmp_path / ".vault").write_text('token_helper = "helper"')
     with pytest.raises(TokenHelperFailed, match="absolute"):
-        token_helper({"HOME": str(tmp_path)})
+        load_token_helper({"HOME": str(tmp_path)})
 
 
 def test_paths_from_the_environment(tmp_path: Path) -> None:
     token = tmp_path / "token"
-    token_helper({"HOME": str(tmp_path), "BAO_TOKEN_PATH": str(token)}).store("a")
+    load_token_helper({"HOME": str(tmp_path), "BAO_TOKEN_PATH": str(token)}).store("a")
     assert token.read_text() == "a"
     config = tmp_path / "config"
     config.write_text('token_helper = "/x"')
-    assert isinstance(token_helper({"HOME": str(tmp_path), "VAULT_CONFIG_PATH": str(config)}), ProgramTokenHelper)
+    assert isinstance(load_token_helper({"HOME": str(tmp_path), "VAULT_CONFIG_PATH": str(config)}), ProgramTokenHelper)

@@ -11,7 +11,7 @@ from strongroom_node.ha import drill
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.drill_record import MOUNT_PATH, Standbys
 from strongroom_node.sdk.errors import BadRequest, Unavailable
-from strongroom_node.system.mount_entries import new_mount
+from strongroom_node.system.mount_entries import build_mount_entry
 
 
 class FakeCluster:
@@ -45,7 +45,7 @@ class FakeCluster:
         self.events.append("silent" if is_silent else "audible")
 
     async def start(self, kind, seconds=0):
-        create_mount = partial(new_mount, self.node.core.parts, MOUNT_PATH, {"type": "kv"}, is_auth=False)
+        create_mount = partial(build_mount_entry, self.node.core.parts, MOUNT_PATH, {"type": "kv"}, is_auth=False)
         return await self.drills.start(kind, seconds, create_mount)
 
     @property

@@ -13,8 +13,8 @@ from strongroom_cluster.forwarding.outcome import ForwardUnknown
 from strongroom_node.ha import gateway as module
 from strongroom_node.ha.gateway import LEAD, Gateway
 from strongroom_node.ha.wire import decode_request, encode_answer
-from strongroom_node.http.deferred_body import leave
-from strongroom_node.http.response import of_response
+from strongroom_node.http.deferred_body import defer_forwarded_body
+from strongroom_node.http.response import encode_response
 from strongroom_node.sdk.errors import NotFound, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.crypto.entropy import random_uuid
@@ -57,11 +57,11 @@ class Standby:
 
     async def _forward(self, header, payload, _seconds):
         self.asked += 1
-        request = decode_request(payload, leave)
+        request = decode_request(payload, defer_forwarded_body)
         request.lead = int(header.get(LEAD, "0"))
         first, self.first = self.first, None
         if first is None:
-            return encode_answer(of_response(request.id, await self.carry_out(request)), request.index)
+            return encode_answer(encode_response(request.id, await self.carry_out(request)), request.index)
         await first(request)
         self.followed += 1
         self._node.store.traces.begin(self.followed)  # by the first entry of the next leader
@@ -74,9 +74,9 @@ class Standby:
         body = msgspec.json.encode(data)
         request = Request(
             Operation(operation), path, {}, id=random_uuid(), token=token or self._node.token,
-            remote_address="127.0.0.1", body=body, unread=leave(body),
+            remote_address="127.0.0.1", body=body, unread=defer_forwarded_body(body),
         )  # fmt: skip
-        answer = of_response(request.id, await self.gateway.handle(request))
+        answer = encode_response(request.id, await self.gateway.handle(request))
         return answer.status, msgspec.json.decode(answer.body)["data"] if answer.body else {}, request.index
 
 

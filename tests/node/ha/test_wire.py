@@ -19,7 +19,7 @@ from strongroom_node.ha.wire import (
     encode_answer,
     encode_request,
 )
-from strongroom_node.http.deferred_body import leave
+from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse
 
@@ -70,7 +70,9 @@ def test_a_request_comes_back_as_it_was(request_in) -> None:
 
 def test_a_body_without_fields_is_left_with_its_type() -> None:
     headers = CIMultiDictProxy(CIMultiDict([("Content-Type", "application/ocsp-request")]))
-    request = Request(Operation.UPDATE, "pki/ocsp", {}, headers=headers, body=b"0\x03", unread=leave(b"0\x03"))
+    request = Request(
+        Operation.UPDATE, "pki/ocsp", {}, headers=headers, body=b"0\x03", unread=defer_forwarded_body(b"0\x03")
+    )
     assert decode_request(encode_request(request), lambda *given: given).unread == (
         b"0\x03",
         "application/ocsp-request",

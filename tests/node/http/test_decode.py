@@ -9,11 +9,11 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from support.edge import edge, message
 from support.node import running_node
 
-from strongroom_node.http.decode import read_path, read_query, read_request, token_of
+from strongroom_node.http.decode import build_request, extract_token, parse_query, split_target
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import FORM_BYTES_MAX, read_body
+from strongroom_node.http.fields import FORM_BYTES_MAX, decode_body
 from strongroom_node.http.settings import JSONLimits, ListenerSettings
-from strongroom_node.http.wire.head import Head
+from strongroom_node.http.wire.head import RequestHead
 
 LIMITS = JSONLimits()
 FORM = "application/x-www-form-urlencoded"
@@ -41,8 +41,8 @@ def refused(call, *arguments):
     ],
 )
 def test_paths(target, path):
-    assert read_path(target) == (path, "")
-    assert read_path(target + "?a=%2F?b") == (path, "a=%2F?b")
+    assert split_target(target) == (path, "")
+    assert split_target(target + "?a=%2F?b") == (path, "a=%2F?b")
 
 
 @pytest.mark.parametrize(
@@ -79,19 +79,19 @@ def test_paths(target, path):
     ],
 )
 def test_refused_paths(target):
-    assert refused(read_path, target) == 400
+    assert refused(split_target, target) == 400
 
 
 def test_query():
-    assert read_query("a=1&b=&a=2&c&a=3&d=%2F+x") == {"a": ["1", "2", "3"], "b": "", "c": "", "d": "/ x"}
-    assert read_query("") == {}
+    assert parse_query("a=1&b=&a=2&c&a=3&d=%2F+x") == {"a": ["1", "2", "3"], "b": "", "c": "", "d": "/ x"}
+    assert parse_query("") == {}
     for query in ("a=%ff", "&".join(f"a{n}=1" for n in range(300)), "&" * 300):
-        assert refused(read_query, query) == 400
+        assert refused(parse_query, query) == 400
 
 
 @pytest.mark.parametrize("body", [b"", b"null", b"{}", b" {} ", b"\n"[:0]])
 def test_empty_bodies(body):
-    assert read_body(body, "", LIMITS) == {}
+    assert decode_body(body, "", LIMITS) == {}
 
 
 @pytest.mark.parametrize(
@@ -126,31 +126,31 @@ def test_empty_bodies(body):
     ],
 )
 def test_refused_bodies(body):
-    assert refused(read_body, body, "", LIMITS) == 400
+    assert refused(decode_body, body, "", LIMITS) == 400
 
 
 def test_refusals_do_not_quote_the_body():
     for body in (b'{"password":"hunter2"', b'{"password":hunter2}', b'["hunter2"]', b'{"a":"hunter2\xff"}'):
         with pytest.raises(WireError) as caught:
-            read_body(body, "", LIMITS)
+            decode_body(body, "", LIMITS)
         assert "hunter2" not in str(caught.value)
 
 
 def test_bodies():
-    assert read_body(b'{"a":1,"a":2}', "", LIMITS) == {"a": 2}
-    assert read_body(b'{"a":123456789012345678901234567890}', "", LIMITS) == {"a": 123456789012345678901234567890}
-    assert read_body(b'{"a":1}', "text/plain", LIMITS) == {"a": 1}
-    assert read_body(b' {"a":1}', FORM, LIMITS) == {"a": 1}
-    assert read_body(b"a=1&b=x%20y&a=2", FORM, LIMITS) == {"a": "1,2", "b": "x y"}
+    assert decode_body(b'{"a":1,"a":2}', "", LIMITS) == {"a": 2}
+    assert decode_body(b'{"a":123456789012345678901234567890}', "", LIMITS) == {"a": 123456789012345678901234567890}
+    assert decode_body(b'{"a":1}', "text/plain", LIMITS) == {"a": 1}
+    assert decode_body(b' {"a":1}', FORM, LIMITS) == {"a": 1}
+    assert decode_body(b"a=1&b=x%20y&a=2", FORM, LIMITS) == {"a": "1,2", "b": "x y"}
 
 
 @pytest.mark.parametrize("body", [b"a=%ff", b"\xff=1", b"&".join(b"a=1" for _ in range(300))])
 def test_refused_forms(body):
-    assert refused(read_body, body, FORM, LIMITS) == 400
+    assert refused(decode_body, body, FORM, LIMITS) == 400
 
 
 def test_large_forms():
-    assert refused(read_body, b"a=" + b"x" * FORM_BYTES_MAX, FORM, LIMITS) == 413
+    assert refused(decode_body, b"a=" + b"x" * FORM_BYTES_MAX, FORM, LIMITS) == 413
 
 
 def nested(depth, mark=b"["):
@@ -160,21 +160,21 @@ def nested(depth, mark=b"["):
 
 @pytest.mark.parametrize("mark", [b"[", b'{"a":'])
 def test_depth(mark):
-    read_body(nested(300, mark), "", LIMITS)
-    assert refused(read_body, nested(301, mark), "", LIMITS) == 400
+    decode_body(nested(300, mark), "", LIMITS)
+    assert refused(decode_body, nested(301, mark), "", LIMITS) == 400
     text = b'{"a":"' + b"[{" * 5000 + b'\\"[[","b":' + b"[],{}," * 0 + b"1}"
-    assert len(read_body(text, "", LIMITS)["a"]) > 10_000  # brackets in a string are none
+    assert len(decode_body(text, "", LIMITS)["a"]) > 10_000  # brackets in a string are none
 
 
 def test_strings_and_entries():
     few = JSONLimits(depth=10, strings=5, entries=5)
-    read_body(b'{"a":"1","b":"2"}', "", few)
-    assert refused(read_body, b'{"a":"1","b":"2","c":"3"}', "", few) == 400
-    assert refused(read_body, b'{"a":[1,2,3,4,5,6,7]}', "", few) == 400
-    assert refused(read_body, b'{"a":[[],[],[],[],[],[]]}', "", few) == 400
-    assert read_body(b'{"a":",,,,,,,,,,,,,,,,,,"}', "", few)  # commas and quotes in a string are none
-    assert read_body(b'{"a":"' + b'\\"' * 50 + b'"}', "", few)
-    assert read_body(b'{"a":[1,2,3,4,5,6,7],"b":["","","","","",""]}', "", JSONLimits(10, 0, 0))
+    decode_body(b'{"a":"1","b":"2"}', "", few)
+    assert refused(decode_body, b'{"a":"1","b":"2","c":"3"}', "", few) == 400
+    assert refused(decode_body, b'{"a":[1,2,3,4,5,6,7]}', "", few) == 400
+    assert refused(decode_body, b'{"a":[[],[],[],[],[],[]]}', "", few) == 400
+    assert decode_body(b'{"a":",,,,,,,,,,,,,,,,,,"}', "", few)  # commas and quotes in a string are none
+    assert decode_body(b'{"a":"' + b'\\"' * 50 + b'"}', "", few)
+    assert decode_body(b'{"a":[1,2,3,4,5,6,7],"b":["","","","","",""]}', "", JSONLimits(10, 0, 0))
 
 
 MEGA = 1 << 20
@@ -197,7 +197,7 @@ HOSTILE = {
 def test_bad_bodies_take_linear_time(body):
     """8 MiB in well under a second of CPU; anything quadratic would take hours."""
     before = time.process_time()
-    assert refused(read_body, body, "", LIMITS) == 400
+    assert refused(decode_body, body, "", LIMITS) == 400
     assert time.process_time() - before < 2
 
 
@@ -216,16 +216,16 @@ async def test_a_64_kib_path_is_refused(path):
 
 
 def head(method, *headers):
-    return Head(method, "/", CIMultiDictProxy(CIMultiDict(headers)), 0, keeps_alive=True)
+    return RequestHead(method, "/", CIMultiDictProxy(CIMultiDict(headers)), 0, keeps_alive=True)
 
 
 def request_of(method, path="a/b", query="", body=b"", headers=()):
-    return read_request(head(method, *headers), body, path, query, ListenerSettings(), ("10.0.0.1", 5))
+    return build_request(head(method, *headers), body, path, query, ListenerSettings(), ("10.0.0.1", 5))
 
 
 def test_tokens():
     def of(*headers):
-        return token_of(head("GET", *headers).headers)
+        return extract_token(head("GET", *headers).headers)
 
     assert of() == ""
     assert of(("x-vault-token", "a"), ("Authorization", "Bearer b")) == "a"
@@ -296,7 +296,7 @@ def expect_400(refusal):
 @given(st.text(max_size=60).map(lambda text: "/" + text) | st.text("/.%2eEfF?a\x00é", max_size=60))
 def test_any_target(target):
     try:
-        path, _ = read_path(target)
+        path, _ = split_target(target)
     except WireError as refusal:
         expect_400(refusal)
         return
@@ -308,7 +308,7 @@ def test_any_target(target):
 @given(st.binary(max_size=200) | st.text('{}[]",:\\ue8d0', max_size=200).map(str.encode), st.sampled_from(["", FORM]))
 def test_any_body(body, kind):
     try:
-        assert isinstance(read_body(body, kind, JSONLimits(3, 5, 5)), dict)
+        assert isinstance(decode_body(body, kind, JSONLimits(3, 5, 5)), dict)
     except WireError as refusal:
         expect_400(refusal)
 

@@ -5,13 +5,13 @@ import time
 import pytest
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import read_body, read_small_body
-from strongroom_node.http.forms import STRANGER_BYTES_MAX as FORM_BYTES_MAX
-from strongroom_node.http.json_limits import STRANGER_BYTES_MAX
+from strongroom_node.http.fields import decode_body, decode_small_body
+from strongroom_node.http.forms import UNAUTHENTICATED_BYTES_MAX as FORM_BYTES_MAX
+from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
 
 FORM = "application/x-www-form-urlencoded"
-MOST = STRANGER_BYTES_MAX - 100
+MOST = UNAUTHENTICATED_BYTES_MAX - 100
 
 
 def text(piece):
@@ -58,7 +58,7 @@ def seconds(body, kind):
     for _ in range(9):
         before = time.thread_time()
         try:
-            read_small_body(body, kind)
+            decode_small_body(body, kind)
         except WireError as error:
             assert error.status == 400  # noqa: PT017  -- some are taken, some refused, none too slowly
         found.append(time.thread_time() - before)
@@ -76,24 +76,27 @@ def test_the_worst_bodies_without_a_token_take_milliseconds(body, kind):
 
 
 def test_many_entries_are_short():
-    assert read_small_body(listed(b"9" * 9), "")
+    assert decode_small_body(listed(b"9" * 9), "")
     with pytest.raises(WireError, match="entries in a large body"):
-        read_small_body(listed(b"9" * 20), "")
+        decode_small_body(listed(b"9" * 20), "")
 
 
 def test_what_is_too_large_without_a_token():
-    for body, kind in ((b'{"a":"' + b"x" * STRANGER_BYTES_MAX + b'"}', ""), (b"a=" + b"x" * FORM_BYTES_MAX, FORM)):
+    for body, kind in (
+        (b'{"a":"' + b"x" * UNAUTHENTICATED_BYTES_MAX + b'"}', ""),
+        (b"a=" + b"x" * FORM_BYTES_MAX, FORM),
+    ):
         with pytest.raises(WireError) as caught:
-            read_small_body(body, kind)
+            decode_small_body(body, kind)
         assert caught.value.status == 413
-        assert read_body(body, kind, JSONLimits())["a"]
+        assert decode_body(body, kind, JSONLimits())["a"]
 
 
 def test_fractions():
-    assert read_body(b'{"a":[1.5,-0.0,1e3,1.9999999999999999999999e-300]}', "", JSONLimits())["a"] == [
+    assert decode_body(b'{"a":[1.5,-0.0,1e3,1.9999999999999999999999e-300]}', "", JSONLimits())["a"] == [
         1.5, -0.0, 1000.0, 1.9999999999999999999999e-300,
     ]  # fmt: skip
-    assert read_small_body(b'{"a":1.5,"b":15}', "") == {"a": "1.5", "b": 15}
+    assert decode_small_body(b'{"a":1.5,"b":15}', "") == {"a": "1.5", "b": 15}
 
 
 @pytest.mark.parametrize(
@@ -107,10 +110,10 @@ def test_fractions():
 )
 def test_reasons(body, reason):
     with pytest.raises(WireError) as caught:
-        read_body(body, "", JSONLimits())
+        decode_body(body, "", JSONLimits())
     assert caught.value.messages == (f"failed to decode JSON input: {reason}",)
 
 
 def test_an_object_after_many_blanks():
-    assert read_body(b" " * 70 + b'{"a":1}', "", JSONLimits()) == {"a": 1}
-    assert read_body(b" " * 70 + b"null \n", "", JSONLimits()) == {}
+    assert decode_body(b" " * 70 + b'{"a":1}', "", JSONLimits()) == {"a": 1}
+    assert decode_body(b" " * 70 + b"null \n", "", JSONLimits()) == {}

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongroom_node.http.forms import FIELDS_MAX, read_pairs
+from strongroom_node.http.forms import FIELDS_MAX, parse_form_pairs
 
 PIECES = st.sampled_from(
     [
@@ -40,12 +40,12 @@ def test_reads_what_the_standard_library_reads(text):
         expected = parse_qsl(text, keep_blank_values=True, errors="strict")
     except ValueError:
         with pytest.raises(ValueError, match=r"."):
-            read_pairs(text.encode())
+            parse_form_pairs(text.encode())
     else:
-        assert read_pairs(text.encode()) == expected
+        assert parse_form_pairs(text.encode()) == expected
 
 
 @pytest.mark.parametrize("text", [b"&" * FIELDS_MAX, b"a=%ff", b"a=\xff", b"a=" + b"%zz" * 5000])
 def test_refuses(text):
     with pytest.raises(ValueError, match=r"."):
-        read_pairs(text)
+        parse_form_pairs(text)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from support.edge import FakeCore, message
 
 from strongroom_node.http.responder import CoreResponder
-from strongroom_node.http.server.connection import Connection
+from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.settings import JSONLimits, ListenerSettings
 from strongroom_node.http.wire import states
@@ -40,7 +40,7 @@ class Wire:
 
     def __init__(self, listener):
         self.written, self.is_over, self.is_half = b"", False, False
-        self.connection = Connection(listener)
+        self.connection = HTTPConnection(listener)
         self.connection.connection_made(self)
 
     def get_extra_info(self, name):
@@ -96,8 +96,8 @@ async def feed(pieces):
         served.data_received(piece)
         async with asyncio.timeout(60):
             before = None
-            while served.is_busy or served.ahead != before:
-                before = served.ahead
+            while served.is_busy or served.buffered_bytes != before:
+                before = served.buffered_bytes
                 await asyncio.sleep(0)
     return listener, wire, served
 
@@ -123,11 +123,11 @@ def test_any_stream(stream, cuts):
 
 def check(listener, wire, served):
     """What is left of a connection that has taken a stream ends in an orderly way."""
-    if served.state >= states.PASSED:
-        assert served.state is states.REFUSED or wire.is_over
+    if served.state >= states.RELAYING:
+        assert served.state is states.LINGERING or wire.is_over
     else:
         assert served.deadline > 0
-        assert served.ahead < SETTINGS.head_bytes_max
+        assert served.buffered_bytes < SETTINGS.head_bytes_max
     for _ in range(3):
         served.expire()
     assert wire.is_over

@@ -7,7 +7,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from strongroom_node.http import json_limits
-from strongroom_node.http.json_limits import ESCAPES_MAX, TooMuch, look_at, require_small
+from strongroom_node.http.json_limits import (
+    ESCAPES_MAX,
+    JSONLimitExceeded,
+    check_json_limits,
+    check_unauthenticated_limits,
+)
 from strongroom_node.http.settings import JSONLimits
 
 MARK = re.compile(rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"?|[\[\]{},]', re.DOTALL)
@@ -29,9 +34,9 @@ def is_too_much(body, limits):
 
 def refuses(body, limits):
     try:
-        for _ in look_at(body, limits):
+        for _ in check_json_limits(body, limits):
             pass
-    except TooMuch:
+    except JSONLimitExceeded:
         return True
     return False
 
@@ -56,8 +61,8 @@ DOCUMENT = st.recursive(
 def test_counts_what_a_loop_over_all_marks_counts(document, depth, strings, entries, size):
     limits, body = JSONLimits(depth, strings, entries), document.encode()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(json_limits, "_PARTED_BYTES", size)
-        patch.setattr(json_limits, "_COUNTED_BYTES", size)
+        patch.setattr(json_limits, "_SPLIT_CHUNK_BYTES", size)
+        patch.setattr(json_limits, "_COUNT_CHUNK_BYTES", size)
         assert refuses(body, limits) == is_too_much(body, limits)
 
 
@@ -67,14 +72,14 @@ def test_too_many_escapes():
 
 
 def test_long_bodies_are_looked_at_with_pauses():
-    assert len(list(look_at(b'{"a":"' + b"x" * (32 << 20) + b'"}', JSONLimits()))) > 10
+    assert len(list(check_json_limits(b'{"a":"' + b"x" * (32 << 20) + b'"}', JSONLimits()))) > 10
 
 
 @pytest.mark.parametrize("mark", [b"[", b"{", b",", b'"'])
 def test_what_needs_no_token_has_few_marks(mark):
-    require_small(b'{"jwt":"' + b"x" * 100_000 + b'"}')
-    with pytest.raises(TooMuch):
-        require_small(mark * 51_000)
+    check_unauthenticated_limits(b'{"jwt":"' + b"x" * 100_000 + b'"}')
+    with pytest.raises(JSONLimitExceeded):
+        check_unauthenticated_limits(mark * 51_000)
 
 
 def test_few_numbers_have_hundreds_of_digits():
@@ -86,6 +91,6 @@ def test_few_numbers_have_hundreds_of_digits():
 
 @pytest.mark.parametrize("offset", range(32))
 def test_a_long_number_is_found_wherever_it_begins(offset):
-    require_small(b"x" * offset + b"9" * 319 + b"x" * 99)
-    with pytest.raises(TooMuch):
-        require_small(b"x" * offset + b"9" * 320 + b"x" * 99)
+    check_unauthenticated_limits(b"x" * offset + b"9" * 319 + b"x" * 99)
+    with pytest.raises(JSONLimitExceeded):
+        check_unauthenticated_limits(b"x" * offset + b"9" * 320 + b"x" * 99)

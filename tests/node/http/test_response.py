@@ -1,8 +1,8 @@
 """Answers as bytes."""
 
-from strongroom_node.http.response import DateLine, wire
+from strongroom_node.http.response import DateLine, serialize_response
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.http.static_headers import FixedLines
+from strongroom_node.http.static_headers import StaticHeaderCache
 from strongroom_node.sdk.response import EncodedResponse
 
 
@@ -21,10 +21,10 @@ def test_the_date_changes_with_the_second():
 def test_nobody_else_dates_an_answer():
     date = b"Date: Sun, 06 Nov 1994 08:49:37 GMT\r\n"
     answer = EncodedResponse(200, b"{}", headers={"Date": "yesterday", "date": "tomorrow", "X-One": "1"})
-    fixed = FixedLines(ListenerSettings(custom_headers={"default": {"DATE": "never"}}))
+    fixed = StaticHeaderCache(ListenerSettings(custom_headers={"default": {"DATE": "never"}}))
     for is_head in (False, True):
-        made = wire(answer, fixed[200], date, is_head=is_head)
+        made = serialize_response(answer, fixed[200], date, is_head=is_head)
         assert made.lower().count(b"date:") == 1
         assert date in made
         assert b"X-One: 1\r\n" in made
-    assert date in wire(EncodedResponse(204), fixed[204], date)
+    assert date in serialize_response(EncodedResponse(204), fixed[204], date)

@@ -7,9 +7,9 @@ import socket
 import pytest
 from support.edge import FakeCore, edge, message
 
-from strongroom_node.http.response import of_response
+from strongroom_node.http.response import encode_response
 from strongroom_node.http.settings import Timeouts
-from strongroom_node.http.streaming import MAKING_SECONDS_MAX
+from strongroom_node.http.streaming import CHUNK_TIMEOUT_SECONDS
 from strongroom_node.http.wire import states
 from strongroom_node.sdk.errors import Internal, Unavailable
 from strongroom_node.sdk.response import Response, Stream
@@ -210,7 +210,7 @@ async def test_a_client_that_goes_ends_the_stream(is_stuck):
             socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\x00\x00\x00\x00\x00\x00\x00"
         )
         client.writer.transport.abort()
-        await node.until(lambda: connection.state is states.GONE)
+        await node.until(lambda: connection.state is states.DISCONNECTED)
         gate.set()
         await node.until(lambda: pieces.closed == 1)
         await node.until(lambda: not node.listener.connections)
@@ -230,7 +230,7 @@ async def test_a_piece_that_is_never_made_ends_the_stream():
         client.send(GET)
         await node.until(lambda: pieces.asked == 2)
         connection = await node.connection()
-        assert 0 < connection.deadline <= node.listener.loop.time() + MAKING_SECONDS_MAX
+        assert 0 < connection.deadline <= node.listener.loop.time() + CHUNK_TIMEOUT_SECONDS
         node.sweep()
         with pytest.raises(ConnectionResetError):
             await client.rest()
@@ -261,4 +261,4 @@ async def test_custom_headers_are_there_too():
 
 def test_another_node_is_not_sent_a_stream():
     with pytest.raises(Internal):
-        of_response("id", Response(stream=Stream(Pieces(b"x"))))
+        encode_response("id", Response(stream=Stream(Pieces(b"x"))))

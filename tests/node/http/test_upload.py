@@ -7,7 +7,7 @@ from support.edge import FakeCore, edge, message
 
 from strongroom_node.http.upload import is_upload
 from strongroom_node.http.wire import states
-from strongroom_node.http.wire.head import Head
+from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.response import Response
 
@@ -112,7 +112,7 @@ async def test_who_is_refused_is_told_before_the_body_comes():
         for _ in range(20):  # what is still sent is read over
             client.send(bytes(100_000))
             await client.writer.drain()
-        assert connection.state is states.REFUSED
+        assert connection.state is states.LINGERING
         node.sweep()
         await node.until(lambda: not node.listener.connections)
 
@@ -161,7 +161,7 @@ async def test_a_reader_that_is_slow_slows_the_sender():
         await node.until(lambda: not connection.transport.is_reading())
         for _ in range(100):
             await asyncio.sleep(0)
-        assert connection.ahead < 1 << 20
+        assert connection.buffered_bytes < 1 << 20
         assert connection.deadline == 0.0  # it is not the client's fault
         assert not sending.done()
         taker.gate.set()
@@ -253,7 +253,7 @@ async def test_a_listener_that_ends_lets_go_of_an_upload():
 
 def test_which_messages_are_uploads():
     def made(method, target, length):
-        return Head(method, target, {}, length, keeps_alive=True)
+        return RequestHead(method, target, {}, length, keeps_alive=True)
 
     assert is_upload(made("POST", PATH, None))
     assert is_upload(made("PUT", PATH + "-force?x=1", 5))
@@ -270,6 +270,6 @@ async def test_tiny_chunks_of_a_client_that_half_closes(end):
         chunks = b"1\r\nx\r\n" * 10_000
         served.data_received(head(None) + chunks + end)
         served.eof_received()
-        assert served.ahead > len(chunks) * 3 // 4
+        assert served.buffered_bytes > len(chunks) * 3 // 4
         assert (await client.reply()).status == (200 if end else 400)
         assert (taker.read == b"x" * 10_000) == (taker.error is None) == bool(end)

@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 from support.certificates import DAY, Authority
 
 from strongroom_node.config.listener import ListenerConfig, ListenerTelemetry
-from strongroom_node.http.server.tls import load_certificates, make_context
+from strongroom_node.http.server.tls import create_tls_context, load_certificates
 from strongroom_node.http.settings import JSONLimits, Timeouts
 from strongroom_node.server.listeners import certificate_readings, log_unusable_certificates, settings_of
 from strongroom_node.telemetry.metrics import Reading
@@ -90,7 +90,7 @@ def test_the_life_of_a_certificate_is_known_and_follows_a_reload(tmp_path):
     config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")
     settings = settings_of(config, 90.0)
     shown, plain = (
-        SimpleNamespace(context=make_context(settings.tls), settings=settings),
+        SimpleNamespace(context=create_tls_context(settings.tls), settings=settings),
         SimpleNamespace(context=None),
     )
     label = (("listener", "127.0.0.1:8200"),)
@@ -110,7 +110,10 @@ def test_a_certificate_that_clients_refuse_is_in_the_log(tmp_path):
     (tmp_path / "key").write_text(issued.key_pem)
     config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")
     settings = settings_of(config, 90.0)
-    shown = [SimpleNamespace(context=make_context(settings.tls), settings=settings), SimpleNamespace(context=None)]
+    shown = [
+        SimpleNamespace(context=create_tls_context(settings.tls), settings=settings),
+        SimpleNamespace(context=None),
+    ]
     begins, ends = (getattr(issued.certificate, f"not_valid_{at}_utc") for at in ("before", "after"))
     events = {}
     for at in (begins - DAY, begins + DAY, ends + DAY):

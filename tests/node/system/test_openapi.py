@@ -11,7 +11,7 @@ from support.node import running_node
 
 from strongroom_node.cli.output_policy import is_sudo_path
 from strongroom_node.http import local
-from strongroom_node.system.operation_names import name_of
+from strongroom_node.system.operation_names import get_operation_id
 
 VERBS = {"get", "post", "patch", "delete"}
 
@@ -72,8 +72,12 @@ def test_names_are_vaults_and_each_is_there_once(documents):
 
 def test_parameters_may_have_other_names_here():
     mount = a_mount("transit")
-    assert name_of(mount, "encrypt/{key+}", "post") == name_of(mount, "encrypt/{name}", "post") == "transit-encrypt"
-    assert name_of(mount, "encrypt/{name}", "get") == name_of(mount, "elsewhere", "post") == ""
+    assert (
+        get_operation_id(mount, "encrypt/{key+}", "post")
+        == get_operation_id(mount, "encrypt/{name}", "post")
+        == "transit-encrypt"
+    )
+    assert get_operation_id(mount, "encrypt/{name}", "get") == get_operation_id(mount, "elsewhere", "post") == ""
 
 
 def test_bodies_are_named_and_there(documents):
@@ -87,7 +91,7 @@ def test_bodies_are_named_and_there(documents):
 
 def test_what_is_answered_before_routing_is_described_too(documents):
     described = {path.removeprefix("/") for path in documents[0]["paths"]}
-    assert local.CEREMONIES | local.ALWAYS.keys() <= described
+    assert local.CEREMONY_PATHS | local.STATUS_HANDLERS.keys() <= described
     assert documents[0]["paths"]["/sys/unseal"]["post"]["security"] == []
     text = re.sub(r"\s", "", str(documents[0]["components"]["schemas"]["InitializeRequest"]))
     assert "root_token_pgp_key" in text

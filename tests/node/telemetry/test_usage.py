@@ -2,7 +2,7 @@ from support.fake_kms import FakeKMS
 from support.node import START, running_node
 
 from strongroom_cluster.store import open_store
-from strongroom_node.assembly import make_core
+from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.development import make_development
 from strongroom_node.telemetry.metrics import Metrics, MetricsSettings
@@ -47,7 +47,7 @@ async def test_only_a_seal_that_opens_by_itself_can_be_unreachable():
     async with running_node() as node:
         assert ("seal.unreachable.time", ()) not in by_name(cheap_readings(node.core))
     service = FakeKMS()
-    core = make_core(open_store(None), service.seal(), CoreConfig(dev_root_token="root"))
+    core = create_core(open_store(None), service.seal(), CoreConfig(dev_root_token="root"))
     await core.start()
     await make_development(core.keeper, core.parts)
     assert by_name(cheap_readings(core))["seal.unreachable.time", ()] == 0

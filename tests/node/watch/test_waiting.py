@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from support.node import running_node
 
-from strongroom_node.http.deferred_body import leave
+from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestTooLarge, TooManyRequests
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.watch import BODY_BYTES_MAX
@@ -188,7 +188,7 @@ async def test_a_waiting_watch_does_not_retain_its_request(node):
 
 async def test_a_large_body_and_a_long_path_are_rejected(node):
     body = msgspec.json.encode({"paths": {"secret/data/app": 0}, "padding": "a" * BODY_BYTES_MAX})
-    request = Request(Operation.UPDATE, "sys/watch", token="root", body=body, unread=leave(body))
+    request = Request(Operation.UPDATE, "sys/watch", token="root", body=body, unread=defer_forwarded_body(body))
     with pytest.raises(RequestTooLarge, match=f"limit of {BODY_BYTES_MAX} bytes"):
         await node.core.traffic.handle(request)
     path = "secret/data/" + "a" * 1024

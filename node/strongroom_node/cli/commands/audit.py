@@ -7,7 +7,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_strings
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import plain
+from strongroom_node.cli.go_format import format_go_value
 from strongroom_node.cli.output import print_value
 
 DEVICE_KEYS: Final = ("type", "description", "options", "local", "path")
@@ -19,22 +19,22 @@ def _enable_device(context: Context) -> int:
             "Error enabling audit device: audit type missing. Valid types include 'file', 'socket' and 'syslog'.",
         )
     flags, kind = context.flags, context.arguments[0].strip()
-    path = (flags.text("path").strip("/") or kind) + "/"
+    path = (flags.get_string("path").strip("/") or kind) + "/"
     body: dict[str, Any] = {
         "type": kind,
-        "description": flags.text("description"),
+        "description": flags.get_string("description"),
         "options": parse_strings(context.arguments[1:], context.streams),
-        "local": flags.on("local"),
+        "local": flags.get_bool("local"),
     }
     context.call("Error enabling audit device", "PUT", f"sys/audit/{path}", body)
-    context.streams.line(f"Success! Enabled the {kind} audit device at: {path}")
+    context.streams.print_line(f"Success! Enabled the {kind} audit device at: {path}")
     return OK
 
 
 def _disable_device(context: Context) -> int:
     path = context.arguments[0].strip("/") + "/"
     context.call("Error disabling audit device", "DELETE", f"sys/audit/{path}")
-    context.streams.line(f"Success! Disabled audit device (if it was enabled) at: {path}")
+    context.streams.print_line(f"Success! Disabled audit device (if it was enabled) at: {path}")
     return OK
 
 
@@ -47,14 +47,14 @@ def _list_devices(context: Context) -> int:
             {path: {key: device[key] for key in DEVICE_KEYS if key in device} for path, device in devices.items()},
         )
     if not devices:
-        context.streams.line("No audit devices are enabled.")
+        context.streams.print_line("No audit devices are enabled.")
         return SERVER_ERROR
-    if not context.flags.on("detailed"):
+    if not context.flags.get_bool("detailed"):
         rows = [
-            [path, *(plain(device.get(key) or "") for key in ("type", "description"))]
+            [path, *(format_go_value(device.get(key) or "") for key in ("type", "description"))]
             for path, device in devices.items()
         ]
-        context.streams.table(("Path", "Type", "Description"), rows)
+        context.streams.print_table(("Path", "Type", "Description"), rows)
         return OK
     rows = []
     for path, device in devices.items():
@@ -63,13 +63,13 @@ def _list_devices(context: Context) -> int:
         rows.append(
             [
                 path,
-                plain(device.get("type") or ""),
-                plain(device.get("description") or ""),
+                format_go_value(device.get("type") or ""),
+                format_go_value(device.get("description") or ""),
                 "local" if device.get("local") else "replicated",
-                " ".join(f"{key}={plain(value)}" for key, value in shown),
+                " ".join(f"{key}={format_go_value(value)}" for key, value in shown),
             ],
         )
-    context.streams.table(("Path", "Type", "Description", "Replication", "Options"), rows)
+    context.streams.print_table(("Path", "Type", "Description", "Replication", "Options"), rows)
     return OK
 
 

@@ -10,9 +10,9 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import table
+from strongroom_node.cli.table import format_table
 
-_DOING: Final = "Error verifying the audit log"
+_ERROR_PREFIX: Final = "Error verifying the audit log"
 
 
 class _Lines:
@@ -33,9 +33,9 @@ class _Lines:
                         count += 1
                         yield line
             except OSError as error:
-                raise CommandFailed(f"{_DOING}: {path}: {error.strerror}") from error
+                raise CommandFailed(f"{_ERROR_PREFIX}: {path}: {error.strerror}") from error
 
-    def place(self, line: int) -> str:
+    def format_location(self, line: int) -> str:
         """Return the `FILE:LINE: ` prefix for a 1-based line number across all files, or an empty string for 0."""
         if not line:
             return ""
@@ -47,15 +47,15 @@ def _verify_log(context: Context) -> int:
     links: dict[str, dict[str, Any]] = {}
 
     def known_of(chain: str) -> dict[int, str]:
-        reply = context.call(_DOING, "GET", f"sys/audit-chains/{chain}", not_found_ok=True)
+        reply = context.call(_ERROR_PREFIX, "GET", f"sys/audit-chains/{chain}", not_found_ok=True)
         known = reply.data().get("links") or []
         links[chain] = known[-1] if known else {"node": "", "device": ""}
         return {link["number"]: link["hash"] for link in known}
 
     lines = _Lines(context)
-    prefix = context.flags.text("prefix").encode()
-    report = verify(lines, known_of, prefix, is_archive=context.flags.on("archive"))
-    faults = [lines.place(fault.line) + fault.what for fault in report.faults]
+    prefix = context.flags.get_string("prefix").encode()
+    report = verify(lines, known_of, prefix, is_archive=context.flags.get_bool("archive"))
+    faults = [lines.format_location(fault.line) + fault.what for fault in report.faults]
     rows = [
         {
             "chain": chain,
@@ -72,18 +72,18 @@ def _verify_log(context: Context) -> int:
         return SERVER_ERROR if faults else OK
     if rows:
         shown = [[str(value) for value in row.values()] for row in rows]
-        context.streams.line(table(("Chain", "Node", "Device", "First", "Last", "Known To"), shown))
+        context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), shown))
     for text in [*faults, *_report_other_chains(context, links)]:
-        context.streams.note(text)
+        context.streams.print_stderr(text)
     if not faults:
-        context.streams.line(f"\nSuccess! {report.records} records, none changed and none missing.")
+        context.streams.print_line(f"\nSuccess! {report.records} records, none changed and none missing.")
     return SERVER_ERROR if faults else OK
 
 
 def _report_other_chains(context: Context, links: dict[str, dict[str, Any]]) -> Iterator[str]:
     """Report other chains of the same devices and nodes. A chain starts when a device is enabled or a spool is lost."""
     here = {(link["node"], link["device"]) for link in links.values()}
-    reply = context.call(_DOING, "LIST", "sys/audit-chains", not_found_ok=True)
+    reply = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
     for chain, link in (reply.data().get("key_info") or {}).items():
         if chain not in links and (link["node"], link["device"]) in here:
             yield f"Not in these files: chain {chain} of the same device, up to record {link['number']}, {link['time']}"

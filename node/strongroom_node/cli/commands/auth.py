@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.cli.commands.mount_commands import Mounted, mount_commands
+from strongroom_node.cli.commands.mount_commands import MountKind, build_mount_commands
 from strongroom_node.cli.flags import Flag
 
 TOKEN_TYPE: Final = Flag(
@@ -17,8 +17,8 @@ LOCKOUT: Final = (
     Flag("user-lockout-disable", "Never lock users out.", kind="bool"),
 )
 
-ENABLE, DISABLE, LIST, TUNE, MOVE = mount_commands(
-    Mounted(
+ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
+    MountKind(
         noun="auth method",
         enabled="{}",
         enabling_failed="Error enabling {} auth",

@@ -20,7 +20,7 @@ def _run_auth_help(context: Context) -> int:
     method = METHODS.get(kind)
     if method is None:
         raise UsageFailed(f"No method-specific CLI handler available for auth method {kind!r}".replace("'", '"'))
-    context.streams.line(method.help.format(program=context.program, type=kind))
+    context.streams.print_line(method.help.format(program=context.program, type=kind))
     return OK
 
 

@@ -9,9 +9,9 @@ from strongroom_node.cli.commands.raft import DR_TOKEN
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import plain
+from strongroom_node.cli.go_format import format_go_value
 from strongroom_node.cli.output import print_secret, print_value
-from strongroom_node.cli.table import key_value
+from strongroom_node.cli.table import format_key_value_table
 
 CONFIG_PATH: Final = "sys/storage/raft/autopilot/configuration"
 CONFIG: Final = {
@@ -55,8 +55,8 @@ def _get_config(context: Context) -> int:
         return OK
     if context.format != "table":
         return print_value(context, config)
-    rows = [(title, plain(config[key])) for key, title in CONFIG.items() if key in config]
-    context.streams.line(key_value(rows))
+    rows = [(title, format_go_value(config[key])) for key, title in CONFIG.items() if key in config]
+    context.streams.print_line(format_key_value_table(rows))
     return OK
 
 
@@ -64,13 +64,13 @@ def _set_config(context: Context) -> int:
     flags = context.flags
     body: dict[str, Any] = {}
     for name in ("min-quorum", "max-trailing-logs"):
-        if flags.given(name):
-            body[name.replace("-", "_")] = flags.number(name)
+        if flags.is_provided(name):
+            body[name.replace("-", "_")] = flags.get_int(name)
     for name in ("last-contact-threshold", "dead-server-last-contact-threshold", "server-stabilization-time"):
-        if flags.given(name):
-            body[name.replace("-", "_")] = format_duration(flags.number(name))
-    if flags.given("cleanup-dead-servers"):
-        body["cleanup_dead_servers"] = flags.on("cleanup-dead-servers")
+        if flags.is_provided(name):
+            body[name.replace("-", "_")] = format_duration(flags.get_int(name))
+    if flags.is_provided("cleanup-dead-servers"):
+        body["cleanup_dead_servers"] = flags.get_bool("cleanup-dead-servers")
     return print_secret(context, context.call("", "PUT", CONFIG_PATH, body).envelope())
 
 
@@ -81,9 +81,9 @@ def _show_state(context: Context) -> int:
     if context.format != "table":
         return print_value(context, _camelize_keys(state))
     lines = [
-        f"{'Healthy:':<33}{plain(bool(state.get('healthy')))}",
-        f"{'Failure Tolerance:':<33}{plain(state.get('failure_tolerance', 0))}",
-        f"{'Leader:':<33}{plain(state.get('leader', ''))}",
+        f"{'Healthy:':<33}{format_go_value(bool(state.get('healthy')))}",
+        f"{'Failure Tolerance:':<33}{format_go_value(state.get('failure_tolerance', 0))}",
+        f"{'Leader:':<33}{format_go_value(state.get('leader', ''))}",
         "Voters:",
         *(f"   {voter}" for voter in _coerce_strings(state.get("voters"))),
     ]
@@ -93,8 +93,10 @@ def _show_state(context: Context) -> int:
     servers = state.get("servers")
     for name, server in sorted((servers if isinstance(servers, dict) else {}).items()):
         lines.append(f"   {name}")
-        lines += [f"      {title + ':':<19}{plain(server[key])}" for key, title in SERVER.items() if server.get(key)]
-    context.streams.line("\n".join(lines) + "\n")
+        lines += [
+            f"      {title + ':':<19}{format_go_value(server[key])}" for key, title in SERVER.items() if server.get(key)
+        ]
+    context.streams.print_line("\n".join(lines) + "\n")
     return OK
 
 

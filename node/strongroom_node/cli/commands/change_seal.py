@@ -8,9 +8,9 @@ from strongroom_node.cli.commands.generate_root import read_share
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import plain, wrap
+from strongroom_node.cli.go_format import format_go_value, wrap_text
 from strongroom_node.cli.output import print_value, print_warnings
-from strongroom_node.cli.table import columns
+from strongroom_node.cli.table import align_columns
 
 _INIT_PATH: Final = "sys/seal-change/init"
 _NOT_STARTED: Final = 'No seal change is in progress. Start one with "{program} operator change-seal -init".'
@@ -22,27 +22,29 @@ _COMPLETE: Final = (
 
 def _run_change_seal(context: Context) -> int:
     flags = context.flags
-    skip_nodes = flags.many("skip-nodes")
-    if skip_nodes and not flags.on("init"):
+    skip_nodes = flags.get_list("skip-nodes")
+    if skip_nodes and not flags.get_bool("init"):
         raise UsageFailed("-skip-nodes is valid only with -init")
-    if flags.on("cancel"):
+    if flags.get_bool("cancel"):
         context.call("Error canceling the seal change", "DELETE", _INIT_PATH)
-        context.streams.line("Success! Seal change canceled (if it was started)")
+        context.streams.print_line("Success! Seal change canceled (if it was started)")
         return OK
-    if flags.on("init"):
+    if flags.get_bool("init"):
         body = {"skip_nodes": ",".join(skip_nodes)}
         return _print_status(context, context.call("Error starting the seal change", "PUT", _INIT_PATH, body))
     response = context.call("Error reading the seal change status", "GET", _INIT_PATH)
-    return _print_status(context, response if flags.on("status") else _submit_key(context, response.data()))
+    return _print_status(context, response if flags.get_bool("status") else _submit_key(context, response.data()))
 
 
 def _submit_key(context: Context, status: Body) -> Response:
     if not status.get("started"):
         raise UsageFailed(_NOT_STARTED.format(program=context.program))
-    nonce = context.flags.text("nonce")
+    nonce = context.flags.get_string("nonce")
     if not context.arguments:
-        nonce = nonce or plain(status.get("nonce", ""))
-        context.streams.note(f"New seal: {plain(status.get('new_seal') or status.get('new_seal_type'))}")
+        nonce = nonce or format_go_value(status.get("nonce", ""))
+        context.streams.print_stderr(
+            f"New seal: {format_go_value(status.get('new_seal') or status.get('new_seal_type'))}"
+        )
     elif not nonce:
         raise UsageFailed("Missing nonce value: specify it with the -nonce flag")
     body = {"key": read_share(context, nonce), "nonce": nonce}
@@ -55,18 +57,18 @@ def _print_status(context: Context, response: Response) -> int:
     if context.format != "table":
         return print_value(context, status)
     rows = [
-        ("Nonce", plain(status.get("nonce") or "n/a")),
-        ("Started", plain(bool(status.get("started")))),
-        ("Progress", f"{plain(status.get('progress', 0))}/{plain(status.get('required', 0))}"),
-        ("Complete", plain(bool(status.get("complete")))),
-        ("Seal Type", plain(status.get("seal_type", ""))),
-        ("New Seal", plain(status.get("new_seal") or status.get("new_seal_type") or "n/a")),
+        ("Nonce", format_go_value(status.get("nonce") or "n/a")),
+        ("Started", format_go_value(bool(status.get("started")))),
+        ("Progress", f"{format_go_value(status.get('progress', 0))}/{format_go_value(status.get('required', 0))}"),
+        ("Complete", format_go_value(bool(status.get("complete")))),
+        ("Seal Type", format_go_value(status.get("seal_type", ""))),
+        ("New Seal", format_go_value(status.get("new_seal") or status.get("new_seal_type") or "n/a")),
     ]
     if status.get("skip_nodes"):
-        rows.append(("Skipped Nodes", ", ".join(map(plain, status["skip_nodes"]))))
-    context.streams.line(columns(rows))
+        rows.append(("Skipped Nodes", ", ".join(map(format_go_value, status["skip_nodes"]))))
+    context.streams.print_line(align_columns(rows))
     if status.get("complete"):
-        context.streams.line("\n" + wrap(_COMPLETE, 0))
+        context.streams.print_line("\n" + wrap_text(_COMPLETE, 0))
     return OK
 
 

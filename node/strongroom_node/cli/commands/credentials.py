@@ -5,14 +5,14 @@ from typing import NamedTuple
 
 from strongroom_node.cli.streams import NotTerminal
 
-Ask = Callable[[str], str]
+SendLoginRequest = Callable[[str], str]
 
 
 class LoginFailed(Exception):
     """Credentials are missing or invalid, or the login could not be completed."""
 
 
-class Credentials(NamedTuple):
+class LoginCredentials(NamedTuple):
     """The mount path and the values from the command line.
 
     `ask` prompts the user and is None in non-interactive mode; `note` prints a message.
@@ -21,21 +21,21 @@ class Credentials(NamedTuple):
     path: str
     values: dict[str, str]
     environment: Mapping[str, str]
-    ask: Ask | None
+    ask: SendLoginRequest | None
     note: Callable[[str], None]
 
     def __repr__(self) -> str:
         """Omit the values, which are secret."""
         return f"<credentials for {self.path}>"
 
-    def need(self, name: str) -> str:
+    def require(self, name: str) -> str:
         """Return a required value. Raises LoginFailed if it is missing."""
         value = self.values.get(name, "")
         if not value:
             raise LoginFailed(f"'{name}' must be specified")
         return value
 
-    def secret(self, name: str, question: str) -> str:
+    def get_or_prompt(self, name: str, question: str) -> str:
         """Return a value, prompting for it without echo if it was not provided. Raises LoginFailed."""
         value = self.values.get(name, "")
         if value:

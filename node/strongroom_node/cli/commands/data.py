@@ -9,18 +9,18 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
-from strongroom_node.cli.go_format import plain
-from strongroom_node.cli.output import nothing_found, print_secret, print_value, print_warnings
-from strongroom_node.cli.table import table
+from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.output import print_secret, print_value, print_warnings, report_no_value
+from strongroom_node.cli.table import format_table
 
 FORCE: Final = Flag("force", "Go on without key=value data.", kind="bool", aliases=("f",))
 DETAILED: Final = Flag("detailed", "Show more about each item, where the path knows more.", kind="bool")
 
 
-def query_of(data: dict[str, Any]) -> dict[str, str | list[str]]:
+def build_query(data: dict[str, Any]) -> dict[str, str | list[str]]:
     """Convert K=V data to query parameters."""
     return {
-        name: [plain(item) for item in value] if isinstance(value, list) else plain(value)
+        name: [format_go_value(item) for item in value] if isinstance(value, list) else format_go_value(value)
         for name, value in data.items()
     }
 
@@ -28,12 +28,12 @@ def query_of(data: dict[str, Any]) -> dict[str, str | list[str]]:
 def _read_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     data = parse_data(context.arguments[1:], context.streams)
-    reply = context.call(f"Error reading {path}", "GET", path, query=query_of(data), not_found_ok=True)
+    reply = context.call(f"Error reading {path}", "GET", path, query=build_query(data), not_found_ok=True)
     secret = reply.envelope()
     if secret is None or (reply.status == 404 and secret.data is None and not secret.warnings):
-        return nothing_found(context, path)
-    if context.format == "raw" and not context.flags.text("field"):
-        context.streams.raw(reply.body.decode("utf-8", "replace"))
+        return report_no_value(context, path)
+    if context.format == "raw" and not context.flags.get_string("field"):
+        context.streams.print_raw(reply.body.decode("utf-8", "replace"))
         return OK
     return print_secret(context, secret)
 
@@ -48,7 +48,7 @@ def _patch_path(context: Context) -> int:
 
 def _send_data(context: Context, method: str) -> int:
     path = clean_path(context.arguments[0])
-    if len(context.arguments) == 1 and not context.flags.on("force"):
+    if len(context.arguments) == 1 and not context.flags.get_bool("force"):
         raise UsageFailed("Must supply data or use -force")
     data = parse_data(context.arguments[1:], context.streams)
     body = data if len(context.arguments) > 1 else None
@@ -57,14 +57,14 @@ def _send_data(context: Context, method: str) -> int:
     reply = context.call(f"Error writing data to {path}", method, path, body)
     if ignored := reply.headers.get(WARNING_HEADER):  # a response without a body has its warning in a header
         print_warnings(context, [ignored])
-    return written(context, reply.envelope(), path)
+    return print_write_response(context, reply.envelope(), path)
 
 
-def written(context: Context, secret: ResponseEnvelope | None, path: str) -> int:
+def print_write_response(context: Context, secret: ResponseEnvelope | None, path: str) -> int:
     """Print the response to a write, or a success message if there is none."""
     if secret is None:
-        if context.format == "table" and not (context.flags.has("field") and context.flags.text("field")):
-            context.streams.line(f"Success! Data written to: {path}")
+        if context.format == "table" and not (context.flags.is_declared("field") and context.flags.get_string("field")):
+            context.streams.print_line(f"Success! Data written to: {path}")
         return OK
     return print_secret(context, secret)
 
@@ -72,28 +72,28 @@ def written(context: Context, secret: ResponseEnvelope | None, path: str) -> int
 def _delete_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     data = parse_data(context.arguments[1:], context.streams)
-    reply = context.call(f"Error deleting {path}", "DELETE", path, query=query_of(data))
-    return deleted(context, reply.envelope(), path)
+    reply = context.call(f"Error deleting {path}", "DELETE", path, query=build_query(data))
+    return print_delete_response(context, reply.envelope(), path)
 
 
-def deleted(context: Context, secret: ResponseEnvelope | None, path: str) -> int:
+def print_delete_response(context: Context, secret: ResponseEnvelope | None, path: str) -> int:
     """Print the response to a delete, or a success message if it has no content."""
     if secret is not None and (secret.data or secret.auth or secret.wrap_info):
         return print_secret(context, secret)
     if secret is not None:
         print_warnings(context, secret.warnings)
     if context.format == "table":
-        context.streams.line(f"Success! Data deleted (if it existed) at: {path}")
+        context.streams.print_line(f"Success! Data deleted (if it existed) at: {path}")
     return OK
 
 
 def _list_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     query: dict[str, str | list[str]] = {"list": "true"}
-    if context.flags.text("after"):
-        query["after"] = context.flags.text("after")
-    if context.flags.number("limit") > 0:
-        query["limit"] = str(context.flags.number("limit"))
+    if context.flags.get_string("after"):
+        query["after"] = context.flags.get_string("after")
+    if context.flags.get_int("limit") > 0:
+        query["limit"] = str(context.flags.get_int("limit"))
     return print_listing(context, path, query)
 
 
@@ -104,8 +104,8 @@ def print_listing(context: Context, path: str, query: dict[str, str | list[str]]
         return print_secret(context, secret)
     if secret is None or (_extract_keys(secret) is None and not secret.warnings):
         if context.format == "table":
-            return nothing_found(context, path)
-        context.streams.line("{}")
+            return report_no_value(context, path)
+        context.streams.print_line("{}")
         return SERVER_ERROR
     return _print_keys(context, secret)
 
@@ -118,7 +118,7 @@ def _extract_keys(secret: ResponseEnvelope) -> list[Any] | None:
 
 def _print_keys(context: Context, secret: ResponseEnvelope) -> int:
     keys = _extract_keys(secret)
-    is_detailed = context.flags.has("detailed") and context.flags.on("detailed")
+    is_detailed = context.flags.is_declared("detailed") and context.flags.get_bool("detailed")
     if context.format != "table" and is_detailed:
         return print_value(context, secret.to_dict())
     print_warnings(context, secret.warnings)
@@ -126,7 +126,9 @@ def _print_keys(context: Context, secret: ResponseEnvelope) -> int:
         return print_value(context, keys)
     if keys is not None:
         info = (secret.data or {}).get("key_info") if is_detailed else None
-        context.streams.line(_format_listing([plain(key) for key in keys], info if isinstance(info, dict) else {}))
+        context.streams.print_line(
+            _format_listing([format_go_value(key) for key in keys], info if isinstance(info, dict) else {})
+        )
     return OK
 
 
@@ -134,12 +136,12 @@ def _format_listing(keys: list[str], info: dict[str, Any]) -> str:
     """Format a table with a column of keys and one column for each field in `info`."""
     details = {key: value for key, value in info.items() if isinstance(value, dict)}
     names = sorted({name for value in details.values() for name in value})
-    rows = [[key, *(plain(details.get(key, {}).get(name)) for name in names)] for key in keys]
-    return table(["Keys", *names], rows)
+    rows = [[key, *(format_go_value(details.get(key, {}).get(name)) for name in names)] for key in keys]
+    return format_table(["Keys", *names], rows)
 
 
 def _unwrap_response(context: Context) -> int:
-    client = context.client()
+    client = context.create_client()
     token = context.arguments[0] if context.arguments else ""
     if token and client.token:
         body = {"token": token}
@@ -152,9 +154,9 @@ def _unwrap_response(context: Context) -> int:
     )
     secret = reply.envelope()
     if secret is None or reply.status == 404:
-        context.streams.note("Could not find wrapped response")
+        context.streams.print_stderr("Could not find wrapped response")
         return SERVER_ERROR
-    if _extract_keys(secret) is not None and not context.flags.text("field"):
+    if _extract_keys(secret) is not None and not context.flags.get_string("field"):
         return _print_keys(context, secret)  # the same output as "list"
     return print_secret(context, secret)
 

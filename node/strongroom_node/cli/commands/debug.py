@@ -14,13 +14,13 @@ from strongroom_client.durations import SECOND
 from strongroom_client.errors import APIError, ClientError
 from strongroom_client.sync_client import SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.monitor import FORMATS, SILENCE_SECONDS_MAX
+from strongroom_node.cli.commands.monitor import FORMATS, READ_TIMEOUT_SECONDS
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
-from strongroom_node.cli.go_format import wrap
+from strongroom_node.cli.go_format import wrap_text
 
-ASKED: Final = {
+POLLED_PATHS: Final = {
     "config": "sys/config/state/sanitized",
     "host": "sys/host-info",
     "metrics": "sys/metrics",
@@ -30,20 +30,20 @@ ASKED: Final = {
 }
 """The targets that are polled repeatedly, each into its own JSON file."""
 
-TARGETS: Final = (*ASKED, "log", "pprof")
+TARGETS: Final = (*POLLED_PATHS, "log", "pprof")
 _ANY_STATE: Final = dict.fromkeys(("standbycode", "sealedcode", "uninitcode", "removedcode"), "200")
 _PROFILE_SECONDS_MAX: Final = 30.0
 
 
 def _run_debug(context: Context) -> int:
     flags = context.flags
-    targets = [name for text in flags.many("target") for name in text.split(",")] or list(TARGETS)
+    targets = [name for text in flags.get_list("target") for name in text.split(",")] or list(TARGETS)
     unknown = sorted(set(targets) - set(TARGETS))
     if unknown:
         raise UsageFailed(f"Invalid targets: {', '.join(unknown)}. Valid targets are: {', '.join(TARGETS)}")
     stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H-%M-%SZ")
-    folder = Path(flags.text("output") or f"vault-debug-{stamp}")
-    is_packed = flags.on("compress")
+    folder = Path(flags.get_string("output") or f"vault-debug-{stamp}")
+    is_packed = flags.get_bool("compress")
     packed = folder if folder.name.endswith(".tar.gz") else folder.with_name(folder.name + ".tar.gz")
     folder = folder.with_name(folder.name.removesuffix(".tar.gz"))
     try:
@@ -52,18 +52,20 @@ def _run_debug(context: Context) -> int:
         raise UsageFailed(f"Error: output already exists: {folder}") from error
     except OSError as error:
         raise UsageFailed(f"Error: {folder}: {(error.strerror or '').lower()}") from error
-    duration = flags.number("duration") / SECOND
-    intervals = {name: flags.number("metrics-interval" if name == "metrics" else "interval") / SECOND for name in ASKED}
-    client = context.client()
+    duration = flags.get_int("duration") / SECOND
+    intervals = {
+        name: flags.get_int("metrics-interval" if name == "metrics" else "interval") / SECOND for name in POLLED_PATHS
+    }
+    client = context.create_client()
     refused: dict[str, str] = {}  # the error for each target that yielded no data
     if "log" in targets:
-        _start_thread(_follow_log, client, folder / "vault.log", flags.text("log-format"), refused)
+        _start_thread(_follow_log, client, folder / "vault.log", flags.get_string("log-format"), refused)
     profiling = _start_thread(_save_profiles, client, folder, duration, refused) if "pprof" in targets else None
-    records: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in ASKED}
+    records: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in POLLED_PATHS}
     try:
         _poll_targets(client, records, intervals, duration)
     except KeyboardInterrupt:
-        context.streams.note("Interrupted: the bundle gets what there is.")
+        context.streams.print_stderr("Interrupted: the bundle gets what there is.")
     for name, answers in records.items():
         (folder / f"{name.replace('-', '_')}.json").write_text(json.dumps(answers, indent=2), encoding="utf-8")
         if answers and all("answer" not in answer for answer in answers):
@@ -73,17 +75,17 @@ def _run_debug(context: Context) -> int:
     if is_packed:
         _pack_bundle(folder, packed)
     _warn_missing_targets(context, {name: refused[name] for name in targets if name in refused})
-    context.streams.line(f"Success! Bundle written to: {packed if is_packed else folder}")
+    context.streams.print_line(f"Success! Bundle written to: {packed if is_packed else folder}")
     return OK
 
 
 def _warn_missing_targets(context: Context, refused: dict[str, str]) -> None:
     """Warn about the targets missing from the bundle, grouped by error."""
     if refused:
-        context.streams.note("WARNING! The bundle lacks what the server refused:\n")
+        context.streams.print_stderr("WARNING! The bundle lacks what the server refused:\n")
     for reason in dict.fromkeys(refused.values()):
         names = ", ".join(name for name, given in refused.items() if given == reason)
-        context.streams.note(wrap(f"* {names}: {reason}", 2))
+        context.streams.print_stderr(wrap_text(f"* {names}: {reason}", 2))
 
 
 def _join_errors(errors: Iterable[str]) -> str:
@@ -104,7 +106,7 @@ def _poll_targets(
         now = time.monotonic()
         for name, responses in records.items():
             if now >= min(due_times[name], end):
-                responses.append(_query_target(client, ASKED[name], is_first=not any(records.values())))
+                responses.append(_query_target(client, POLLED_PATHS[name], is_first=not any(records.values())))
                 due_times[name] = now + max(intervals[name], 1.0)
         if now >= end:
             return
@@ -135,7 +137,7 @@ def _follow_log(client: SyncClient, file: Path, style: str, refused: dict[str, s
     query = {"log_level": "debug", "log_format": style}
     with file.open("wb", buffering=0) as log:
         try:
-            with client.open("GET", "sys/monitor", query=query, timeout_seconds=SILENCE_SECONDS_MAX) as lines:
+            with client.open("GET", "sys/monitor", query=query, timeout_seconds=READ_TIMEOUT_SECONDS) as lines:
                 for line in iter_chunks(lines.readline):
                     log.write(line)
         except (ClientError, OSError) as error:

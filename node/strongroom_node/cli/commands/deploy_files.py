@@ -22,7 +22,7 @@ def _write_files(context: Context) -> int:
         shutil.copytree(source, target, copy_function=shutil.copy, dirs_exist_ok=True)
     except OSError as error:
         raise CommandFailed(f"Error writing the deployment files: {error}", USAGE_ERROR) from None
-    context.streams.line(f"Success! Wrote the deployment files to {target}. Start with {target / 'README.md'}.")
+    context.streams.print_line(f"Success! Wrote the deployment files to {target}. Start with {target / 'README.md'}.")
     return OK
 
 

@@ -17,17 +17,19 @@ INTERNAL: Final = 4
 
 
 def _run_diagnose(context: Context) -> int:
-    paths = context.flags.many("config")
+    paths = context.flags.get_list("config")
     if not paths:
         raise CommandFailed("Must specify a configuration file using -config.", NO_CONFIG)
     try:
         diagnosis = import_module("strongroom_node.server.diagnosis")
     except ImportError as error:
         raise CommandFailed(f"The server's parts are not installed here: {error.name} is missing.", INTERNAL) from error
-    left_out = context.flags.many("skip")
+    left_out = context.flags.get_list("skip")
     for name in left_out:
         if name not in diagnosis.CHECKS:
-            context.streams.note(f'No check is called "{name}", so none is left out: {", ".join(diagnosis.CHECKS)}')
+            context.streams.print_stderr(
+                f'No check is called "{name}", so none is left out: {", ".join(diagnosis.CHECKS)}'
+            )
     found: list[Any] = diagnosis.diagnose(paths, os.environ, left_out)
     if context.format != "table":
         print_value(context, [{name: getattr(each, name) for name in each.__slots__} for each in found])
@@ -39,9 +41,9 @@ def _run_diagnose(context: Context) -> int:
 
 def _print_findings(context: Context, found: list[Any]) -> None:
     for each in found:
-        context.streams.line(f"[ {each.status} ] {each.about}: {each.text}")
+        context.streams.print_line(f"[ {each.status} ] {each.about}: {each.text}")
         if each.repair:
-            context.streams.line(f"              {each.repair}")
+            context.streams.print_line(f"              {each.repair}")
 
 
 DIAGNOSE: Final = Command(

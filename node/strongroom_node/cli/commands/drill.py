@@ -12,18 +12,18 @@ from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.drill_load import TIMEOUT_SECONDS, Load
+from strongroom_node.cli.drill_load import TIMEOUT_SECONDS, LoadGenerator
 from strongroom_node.cli.drill_report import build_report, format_report
 from strongroom_node.cli.drill_route import find_reachable_standbys, is_active_node
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import Progress
+from strongroom_node.cli.progress import ProgressLine
 
 PATH: Final = "sys/drill"
 FAILED: Final = 1
 PENDING: Final = 2
-SILENCE_SECONDS_MAX: Final = 30
+UNREACHABLE_SECONDS_MAX: Final = 30
 POLL_INTERVAL_SECONDS: Final = 0.2
 POLL_TIMEOUT_SECONDS: Final = 1.0
 """Short, because a load balancer may pass a poll to the silent node."""
@@ -69,11 +69,11 @@ The exit code is:
 
 def _run_drill(context: Context) -> int:
     request = _build_request(context)
-    if context.flags.on("output-policy"):
-        context.streams.line(POLICY)
+    if context.flags.get_bool("output-policy"):
+        context.streams.print_line(POLICY)
         return OK
     try:
-        client = context.client().with_settings(wrap_ttl="")
+        client = context.create_client().with_settings(wrap_ttl="")
         if client.is_dry:
             context.call("", "POST", PATH, request)
         return _plan_and_run(context, client, request)
@@ -83,17 +83,17 @@ def _run_drill(context: Context) -> int:
 
 
 def _build_request(context: Context) -> Body:
-    kind, seconds = context.arguments[0], context.flags.number("seconds")
+    kind, seconds = context.arguments[0], context.flags.get_int("seconds")
     if kind not in {"step-down", "silence"}:
         raise UsageFailed(f'Unknown kind of drill "{kind}": use "step-down" or "silence"')
-    if context.flags.number("max-gap") <= 0:
+    if context.flags.get_int("max-gap") <= 0:
         raise UsageFailed("-max-gap must be positive")
     if kind == "step-down":
-        if context.flags.given("seconds"):
+        if context.flags.is_provided("seconds"):
             raise UsageFailed('-seconds applies only to "silence"')
         return {"kind": kind}
-    if not 1 <= seconds <= SILENCE_SECONDS_MAX:
-        raise UsageFailed(f"-seconds must be between 1 and {SILENCE_SECONDS_MAX}")
+    if not 1 <= seconds <= UNREACHABLE_SECONDS_MAX:
+        raise UsageFailed(f"-seconds must be between 1 and {UNREACHABLE_SECONDS_MAX}")
     return {"kind": kind, "seconds": seconds}
 
 
@@ -112,14 +112,14 @@ def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
         "node_address": status["api_addresses"].get(status["active_node"], ""),
         "mount": status["mount"],
         "addresses": [each.settings.address for each in clients],
-        "max_gap_seconds": context.flags.number("max-gap") / SECOND,
+        "max_gap_seconds": context.flags.get_int("max-gap") / SECOND,
     }
     is_table = context.format == "table"
     if is_table:
-        context.streams.line(_format_plan(plan))
-    if not context.flags.on("yes"):
+        context.streams.print_line(_format_plan(plan))
+    if not context.flags.get_bool("yes"):
         if is_table:
-            context.streams.line("Nothing was changed. To run the drill, add -yes.")
+            context.streams.print_line("Nothing was changed. To run the drill, add -yes.")
         else:
             print_value(context, plan)
         return PENDING
@@ -130,7 +130,7 @@ def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
     finally:
         _remove_drill_mount(context, clients[0], drill)
     if is_table:
-        context.streams.line(format_report(report))
+        context.streams.print_line(format_report(report))
     else:
         print_value(context, {**report, "addresses": plan["addresses"]})
     return OK if report["passed"] else FAILED
@@ -150,7 +150,7 @@ def _check_capabilities(client: SyncClient, mount: str) -> None:
 def _choose_clients(context: Context, client: SyncClient, request: Body, status: Body) -> list[SyncClient]:
     """Create a client for each address of the load. Raises ClientError if a `-via` address does not work."""
     client = client.with_settings(timeout_seconds=TIMEOUT_SECONDS, retries_max=0)
-    if addresses := context.flags.many("via"):
+    if addresses := context.flags.get_list("via"):
         clients = [client.with_settings(address=address) for address in addresses]
         for each in clients:
             each.call("GET", PATH)
@@ -178,15 +178,15 @@ def _format_plan(plan: Body) -> str:
 
 def _measure_failover(context: Context, clients: Sequence[SyncClient], drill: Body, max_gap_seconds: float) -> Body:
     """Keep the cluster under load until the drill is over, verify the writes, and build the report."""
-    load = Load(clients, drill["mount"])
-    with Progress(context.streams.stderr) as progress:
+    load = LoadGenerator(clients, drill["mount"])
+    with ProgressLine(context.streams.stderr) as progress:
         with load.run():
             drill = _wait_for_outcome(clients, drill, load, progress)
         verification = load.verify(lambda done, total: progress.show_bar("Verifying writes", done / total))
     return build_report(drill, load, verification, max_gap_seconds)
 
 
-def _wait_for_outcome(clients: Sequence[SyncClient], drill: Body, load: Load, progress: Progress) -> Body:
+def _wait_for_outcome(clients: Sequence[SyncClient], drill: Body, load: LoadGenerator, progress: ProgressLine) -> Body:
     """Poll until the drill is over and requests succeed again, or until the deadline. Return its last state."""
     pollers = itertools.cycle([client.with_settings(timeout_seconds=POLL_TIMEOUT_SECONDS) for client in clients])
     fault_time = load.start_time + drill["warmup_seconds"]
@@ -223,7 +223,9 @@ def _remove_drill_mount(context: Context, client: SyncClient, drill: Body) -> No
             advice = f'Remove it with "{context.program} secrets disable {drill["mount"]}".'
         else:
             advice = f"The cluster removes it at {drill['expire_time']}."
-        context.streams.note(f"WARNING! The temporary mount {drill['mount']} could not be removed yet. {advice}")
+        context.streams.print_stderr(
+            f"WARNING! The temporary mount {drill['mount']} could not be removed yet. {advice}"
+        )
 
 
 DRILL: Final = Command(
@@ -233,7 +235,7 @@ DRILL: Final = Command(
     flags=(
         FORMAT,
         Flag("max-gap", "Fail if no read, or no write, succeeds for longer than this.", kind="duration", default="5s"),
-        Flag("seconds", f"Length of a silence, from 1 to {SILENCE_SECONDS_MAX}.", kind="int", default="5"),
+        Flag("seconds", f"Length of a silence, from 1 to {UNREACHABLE_SECONDS_MAX}.", kind="int", default="5"),
         Flag(
             "via",
             "Send the load through this address. May be repeated. The default is the server's address, or the "

@@ -11,10 +11,10 @@ from strongroom_node.cli.commands.pgp_keys import read_key
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import plain, wrap
+from strongroom_node.cli.go_format import format_go_value, wrap_text
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.streams import NotTerminal
-from strongroom_node.cli.table import columns
+from strongroom_node.cli.table import align_columns
 
 OTP_LENGTH_DEFAULT: Final = 28
 STATUS_KEYS: Final = (
@@ -29,7 +29,7 @@ STATUS_KEYS: Final = (
     "otp",
     "otp_length",
 )
-OTP_MADE: Final = (
+OTP_GENERATED: Final = (
     "A One-Time-Password has been generated for you and is shown in the OTP field. You will need this value to decode "
     "the resulting root token, so keep it safe."
 )
@@ -48,24 +48,24 @@ the value, pass "-" as the argument to read from stdin. The raw error was:  {err
 
 def _select_path(context: Context) -> str:
     """Return the API path for the requested kind of token."""
-    if context.flags.on("dr-token"):
+    if context.flags.get_bool("dr-token"):
         return "sys/replication/dr/secondary/generate-operation-token"
-    return "sys/generate-recovery-token" if context.flags.on("recovery-token") else "sys/generate-root"
+    return "sys/generate-recovery-token" if context.flags.get_bool("recovery-token") else "sys/generate-root"
 
 
 def _run_generate_root(context: Context) -> int:
     flags = context.flags
-    if flags.on("generate-otp"):
+    if flags.get_bool("generate-otp"):
         return _generate_otp(context)
-    if flags.text("decode"):
+    if flags.get_string("decode"):
         return _print_decoded_token(context)
-    if flags.on("cancel"):
+    if flags.get_bool("cancel"):
         context.call("Error canceling root token generation", "DELETE", f"{_select_path(context)}/attempt")
-        context.streams.line("Success! Root token generation canceled (if it was started)")
+        context.streams.print_line("Success! Root token generation canceled (if it was started)")
         return OK
-    if flags.on("init"):
+    if flags.get_bool("init"):
         return _start_attempt(context)
-    if flags.on("status"):
+    if flags.get_bool("status"):
         return _print_status(context, _read_attempt(context))
     return _submit_share(context)
 
@@ -83,12 +83,12 @@ def _generate_otp(context: Context) -> int:
     otp = "".join(secrets.choice(alphabet) for _ in range(min(length, 256)))
     if context.format != "table":
         return print_value(context, {"otp": otp, "otp_length": length})
-    context.streams.raw(otp)
+    context.streams.print_raw(otp)
     return OK
 
 
 def _print_decoded_token(context: Context) -> int:
-    encoded, otp = context.streams.text_of(context.flags.text("decode")), context.flags.text("otp")
+    encoded, otp = context.streams.resolve_argument(context.flags.get_string("decode")), context.flags.get_string("otp")
     if not otp:
         raise UsageFailed("Missing otp: use -otp to supply it")
     try:
@@ -97,7 +97,7 @@ def _print_decoded_token(context: Context) -> int:
         raise UsageFailed(f"Error decoding root token: {error}") from error
     if context.format != "table":
         return print_value(context, {"token": token})
-    context.streams.line(token)
+    context.streams.print_line(token)
     return OK
 
 
@@ -116,24 +116,24 @@ def decode_token(encoded: str, otp: str) -> str:
 
 def _start_attempt(context: Context) -> int:
     flags = context.flags
-    body: Body = {"otp": flags.text("otp")}
-    if flags.text("pgp-key"):
-        body = {"pgp_key": read_key("pgp-key", flags.text("pgp-key"))}
+    body: Body = {"otp": flags.get_string("otp")}
+    if flags.get_string("pgp-key"):
+        body = {"pgp_key": read_key("pgp-key", flags.get_string("pgp-key"))}
     status = context.call("Error initializing root generation", "PUT", f"{_select_path(context)}/attempt", body).data()
     if context.format == "table" and status.get("otp"):
-        context.streams.note(wrap(OTP_MADE, 0))
+        context.streams.print_stderr(wrap_text(OTP_GENERATED, 0))
     return _print_status(context, status)
 
 
 def _submit_share(context: Context) -> int:
     status = _read_attempt(context)
     if not status.get("started"):
-        advice = wrap(NOT_STARTED.format(program=context.program).strip(), 0)
+        advice = wrap_text(NOT_STARTED.format(program=context.program).strip(), 0)
         length = status.get("otp_length") or OTP_LENGTH_DEFAULT
-        raise UsageFailed(f"{advice}\n{wrap(OTP_LENGTH.format(length=length), 0)}")
-    nonce, key = context.flags.text("nonce"), read_share(context, plain(status.get("nonce", "")))
+        raise UsageFailed(f"{advice}\n{wrap_text(OTP_LENGTH.format(length=length), 0)}")
+    nonce, key = context.flags.get_string("nonce"), read_share(context, format_go_value(status.get("nonce", "")))
     if not context.arguments:
-        nonce = plain(status.get("nonce", ""))
+        nonce = format_go_value(status.get("nonce", ""))
     if not nonce:
         raise UsageFailed("Missing nonce value: specify it with the -nonce flag")
     body = {"key": key, "nonce": nonce}
@@ -145,12 +145,12 @@ def _submit_share(context: Context) -> int:
 def read_share(context: Context, nonce: str) -> str:
     """Read a key share from the argument, standard input or a hidden prompt. Raises UsageFailed."""
     if context.arguments:
-        return context.streams.text_of(context.arguments[0].strip())
-    if context.flags.on("non-interactive"):
+        return context.streams.resolve_argument(context.arguments[0].strip())
+    if context.flags.get_bool("non-interactive"):
         raise UsageFailed("Refusing to read from stdin with -non-interactive specified; specify the key as an argument")
-    context.streams.note(f"Operation nonce: {nonce}")
+    context.streams.print_stderr(f"Operation nonce: {nonce}")
     try:
-        return context.streams.ask_hidden("Unseal Key (will be hidden): ").strip()
+        return context.streams.prompt_hidden("Unseal Key (will be hidden): ").strip()
     except NotTerminal as error:
         raise UsageFailed(NO_TERMINAL.format(error=error)) from error
 
@@ -159,13 +159,13 @@ def _print_status(context: Context, status: Body) -> int:
     if context.format != "table":
         return print_value(context, {key: status[key] for key in STATUS_KEYS if key in status})
     rows: list[tuple[str, str]] = [
-        ("Nonce", plain(status.get("nonce", ""))),
-        ("Started", plain(bool(status.get("started")))),
-        ("Progress", f"{plain(status.get('progress', 0))}/{plain(status.get('required', 0))}"),
-        ("Complete", plain(bool(status.get("complete")))),
+        ("Nonce", format_go_value(status.get("nonce", ""))),
+        ("Started", format_go_value(bool(status.get("started")))),
+        ("Progress", f"{format_go_value(status.get('progress', 0))}/{format_go_value(status.get('required', 0))}"),
+        ("Complete", format_go_value(bool(status.get("complete")))),
     ]
-    rows += [(title, plain(status[key])) for key, title in _select_optional_rows(status)]
-    context.streams.line(columns(rows))
+    rows += [(title, format_go_value(status[key])) for key, title in _select_optional_rows(status)]
+    context.streams.print_line(align_columns(rows))
     return OK
 
 

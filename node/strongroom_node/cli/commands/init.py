@@ -9,7 +9,7 @@ from strongroom_node.cli.commands.pgp_keys import read_key, read_keys
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import wrap
+from strongroom_node.cli.go_format import wrap_text
 from strongroom_node.cli.output import print_once, print_value, print_warnings
 
 SHARES_DEFAULT: Final = 5
@@ -40,17 +40,17 @@ NO_ROOT_TOKEN: Final = (
 
 
 def _run_init(context: Context) -> int:
-    if context.flags.on("status"):
+    if context.flags.get_bool("status"):
         return _print_init_status(context)
     seal = context.call("", "GET", "sys/seal-status", ignore_dry_run=True).data()
     is_auto = bool(seal.get("recovery_seal"))
-    body = request_body(context, is_auto=is_auto)
+    body = build_init_body(context, is_auto=is_auto)
     response = context.call("Error initializing", "PUT", "sys/init", body).data()
     shares = _build_result(response, body, is_auto=is_auto)
     code = print_once(context, lambda shown: _print_keys(shown, shares))
     print_warnings(context, _coerce_strings(response.get("warnings")))
     if not shares["root_token"]:
-        raise CommandFailed(wrap(NO_ROOT_TOKEN.format(program=context.program), 0))
+        raise CommandFailed(wrap_text(NO_ROOT_TOKEN.format(program=context.program), 0))
     return code
 
 
@@ -58,25 +58,25 @@ def _print_keys(context: Context, shares: Body) -> int:
     if context.format != "table":
         return print_value(context, shares)
     for index, key in enumerate(shares["unseal_keys_b64"], 1):
-        context.streams.line(f"Unseal Key {index}: {key}")
+        context.streams.print_line(f"Unseal Key {index}: {key}")
     for index, key in enumerate(shares["recovery_keys_b64"], 1):
-        context.streams.line(f"Recovery Key {index}: {key}")
+        context.streams.print_line(f"Recovery Key {index}: {key}")
     if not shares["root_token"]:
         return OK
-    context.streams.line(f"\nInitial Root Token: {shares['root_token']}")
+    context.streams.print_line(f"\nInitial Root Token: {shares['root_token']}")
     counts = {"shares": shares["unseal_shares"], "threshold": shares["unseal_threshold"]}
     if shares["unseal_keys_b64"] and counts["shares"]:
         for text in (INITIALIZED, NOT_STORED, REKEY):
-            context.streams.line("\n" + wrap(text.format(**counts, program=context.program), 0))
+            context.streams.print_line("\n" + wrap_text(text.format(**counts, program=context.program), 0))
     else:
-        context.streams.line("\nSuccess! Vault is initialized")
+        context.streams.print_line("\nSuccess! Vault is initialized")
     if shares["recovery_keys_b64"]:
         counts = {"shares": shares["recovery_keys_shares"], "threshold": shares["recovery_keys_threshold"]}
-        context.streams.line("\n" + wrap(RECOVERY.format(**counts), 0))
+        context.streams.print_line("\n" + wrap_text(RECOVERY.format(**counts), 0))
     return OK
 
 
-def request_body(context: Context, *, is_auto: bool) -> Body:
+def build_init_body(context: Context, *, is_auto: bool) -> Body:
     """Build the body of `sys/init`, with 5 shares and a threshold of 3 by default.
 
     With auto-unseal, -key-shares and -key-threshold are the defaults of the recovery flags. They are sent too, so that
@@ -86,21 +86,21 @@ def request_body(context: Context, *, is_auto: bool) -> Body:
     counts: dict[str, int] = {}
     for name, default in (("shares", SHARES_DEFAULT), ("threshold", THRESHOLD_DEFAULT)):
         key_flag, recovery_flag = f"key-{name}", f"recovery-{name}"
-        key_count = flags.number(key_flag) if flags.given(key_flag) else 0 if is_auto else default
-        recovery_count = flags.number(recovery_flag) if flags.given(recovery_flag) else key_count or default
+        key_count = flags.get_int(key_flag) if flags.is_provided(key_flag) else 0 if is_auto else default
+        recovery_count = flags.get_int(recovery_flag) if flags.is_provided(recovery_flag) else key_count or default
         counts |= {f"secret_{name}": key_count, f"recovery_{name}": recovery_count if is_auto else 0}
-    root_key = flags.text("root-token-pgp-key")
+    root_key = flags.get_string("root-token-pgp-key")
     body: Body = {
         "secret_shares": counts["secret_shares"],
         "secret_threshold": counts["secret_threshold"],
-        "pgp_keys": read_keys("pgp-keys", flags.many("pgp-keys")) or None,
+        "pgp_keys": read_keys("pgp-keys", flags.get_list("pgp-keys")) or None,
         "recovery_shares": counts["recovery_shares"],
         "recovery_threshold": counts["recovery_threshold"],
-        "recovery_pgp_keys": read_keys("recovery-pgp-keys", flags.many("recovery-pgp-keys")) or None,
+        "recovery_pgp_keys": read_keys("recovery-pgp-keys", flags.get_list("recovery-pgp-keys")) or None,
         "root_token_pgp_key": read_key("root-token-pgp-key", root_key) if root_key else "",
     }
-    if flags.given("stored-shares"):
-        body["stored_shares"] = flags.number("stored-shares")
+    if flags.is_provided("stored-shares"):
+        body["stored_shares"] = flags.get_int("stored-shares")
     return body
 
 
@@ -136,7 +136,7 @@ def _print_init_status(context: Context) -> int:
     if context.format != "table":
         print_value(context, {"Initialized": is_initialized})
     else:
-        context.streams.line("Vault is initialized" if is_initialized else "Vault is not initialized")
+        context.streams.print_line("Vault is initialized" if is_initialized else "Vault is not initialized")
     return OK if is_initialized else SERVER_ERROR
 
 

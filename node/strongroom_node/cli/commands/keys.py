@@ -8,9 +8,9 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT
-from strongroom_node.cli.go_format import plain
+from strongroom_node.cli.go_format import format_go_value
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import columns
+from strongroom_node.cli.table import align_columns
 
 
 def _read_key_status(context: Context) -> Body:
@@ -22,11 +22,11 @@ def _print_key_status(context: Context, status: Body) -> int:
     if context.format != "table":
         return print_value(context, status)
     rows = [
-        ("Key Term", plain(status.get("term"))),
+        ("Key Term", format_go_value(status.get("term"))),
         ("Install Time", _format_timestamp(str(status.get("install_time") or ""))),
-        ("Encryption Count", plain(status.get("encryptions", 0))),
+        ("Encryption Count", format_go_value(status.get("encryptions", 0))),
     ]
-    context.streams.line(columns(rows))
+    context.streams.print_line(align_columns(rows))
     return OK
 
 
@@ -48,7 +48,7 @@ def _rotate_key(context: Context) -> int:
     context.call("Error rotating key", "PUT", "sys/rotate")
     status = _read_key_status(context)
     if context.format == "table":
-        context.streams.line("Success! Rotated key\n")
+        context.streams.print_line("Success! Rotated key\n")
     return _print_key_status(context, status)
 
 

@@ -7,7 +7,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import Progress
+from strongroom_node.cli.progress import ProgressLine
 from strongroom_node.cli.table import escape_controls
 
 PAGE_RESULTS: Final = 1000
@@ -16,16 +16,16 @@ PAGE_RESULTS: Final = 1000
 
 def _find_secrets(context: Context) -> int:
     flags = context.flags
-    query = {"text": " ".join(context.arguments), "path": flags.text("path"), "where": flags.pairs("where")}
+    query = {"text": " ".join(context.arguments), "path": flags.get_string("path"), "where": flags.get_pairs("where")}
     if not any(query.values()):
         raise UsageFailed("Nothing to search for: give a word, -where or -path")
-    results, is_truncated = _fetch_results(context, query, flags.number("limit"))
+    results, is_truncated = _fetch_results(context, query, flags.get_int("limit"))
     if context.format != "table":
         print_value(context, results)
     elif results:
-        context.streams.table(("Path", "Version", "Updated"), [_format_result(result) for result in results])
+        context.streams.print_table(("Path", "Version", "Updated"), [_format_result(result) for result in results])
     if is_truncated:
-        context.streams.note(f"Stopped after {len(results)} results. Use -limit=0 to see all.")
+        context.streams.print_stderr(f"Stopped after {len(results)} results. Use -limit=0 to see all.")
     if not results:
         raise CommandFailed("No secret that this token may see matches")
     return OK
@@ -35,7 +35,7 @@ def _fetch_results(context: Context, query: dict[str, Any], limit: int) -> tuple
     """Follow the cursors until `limit` results (0: all) have arrived. Also return whether there may be more."""
     results: list[dict[str, Any]] = []
     cursor = ""
-    with Progress(context.streams.stderr) as progress:
+    with ProgressLine(context.streams.stderr) as progress:
         while True:
             page_size = min(PAGE_RESULTS, limit - len(results)) if limit else PAGE_RESULTS
             body = {**query, "after": cursor, "limit": page_size}

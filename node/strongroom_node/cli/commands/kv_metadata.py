@@ -6,13 +6,13 @@ from strongroom_client.durations import format_duration
 from strongroom_client.json_text import write_json
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.data import deleted, written
+from strongroom_node.cli.commands.data import print_delete_response, print_write_response
 from strongroom_node.cli.commands.kv import print_block, print_path
-from strongroom_node.cli.commands.kv_path import MOUNT, KVPath, resolve
+from strongroom_node.cli.commands.kv_path import MOUNT, KVPath, resolve_kv_path
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.output import nothing_found, print_secret, print_value, print_warnings
+from strongroom_node.cli.output import print_secret, print_value, print_warnings, report_no_value
 
 _SECTION: Final = "Common Options"
 SETTINGS: Final = (
@@ -24,17 +24,17 @@ SETTINGS: Final = (
 
 
 def _resolve_versioned_path(context: Context) -> KVPath:
-    kv = resolve(context)
+    kv = resolve_kv_path(context)
     if kv.version != 2:
         raise UsageFailed("Metadata not supported on KV Version 1")
     return kv
 
 
 def _get_metadata(context: Context) -> int:
-    path = _resolve_versioned_path(context).under("metadata")
+    path = _resolve_versioned_path(context).build_v2_path("metadata")
     secret = context.call(f"Error reading {path}", "GET", path, not_found_ok=True).envelope()
     if secret is None or (secret.data is None and secret.wrap_info is None):
-        return nothing_found(context, path)
+        return report_no_value(context, path)
     if secret.wrap_info is not None:
         return print_secret(context, secret)
     if context.format != "table":
@@ -46,7 +46,7 @@ def _get_metadata(context: Context) -> int:
     print_block(context, "Metadata", data)
     numbers = versions if isinstance(versions, dict) else {}
     for number in sorted(numbers, key=lambda text: (len(text), text)):
-        context.streams.line()
+        context.streams.print_line()
         print_block(context, f"Version {number}", _format_authors(numbers[number]))
     return OK
 
@@ -62,41 +62,41 @@ def _format_authors(version: Body) -> Body:
 def _collect_settings(context: Context) -> Body:
     flags = context.flags
     body: Body = {}
-    if flags.given("cas-required"):
-        body["cas_required"] = flags.on("cas-required")
-    if flags.given("custom-metadata"):
-        body["custom_metadata"] = flags.pairs("custom-metadata")
-    if flags.given("delete-version-after"):
-        body["delete_version_after"] = format_duration(flags.number("delete-version-after"))
-    if flags.given("max-versions"):
-        body["max_versions"] = flags.number("max-versions")
+    if flags.is_provided("cas-required"):
+        body["cas_required"] = flags.get_bool("cas-required")
+    if flags.is_provided("custom-metadata"):
+        body["custom_metadata"] = flags.get_pairs("custom-metadata")
+    if flags.is_provided("delete-version-after"):
+        body["delete_version_after"] = format_duration(flags.get_int("delete-version-after"))
+    if flags.is_provided("max-versions"):
+        body["max_versions"] = flags.get_int("max-versions")
     return body
 
 
 def _put_metadata(context: Context) -> int:
-    path = _resolve_versioned_path(context).under("metadata")
+    path = _resolve_versioned_path(context).build_v2_path("metadata")
     secret = context.call(f"Error writing data to {path}", "PUT", path, _collect_settings(context)).envelope()
-    return written(context, secret, path)
+    return print_write_response(context, secret, path)
 
 
 def _patch_metadata(context: Context) -> int:
-    path = _resolve_versioned_path(context).under("metadata")
+    path = _resolve_versioned_path(context).build_v2_path("metadata")
     body = _collect_settings(context)
-    removals = context.flags.many("remove-custom-metadata")
+    removals = context.flags.get_list("remove-custom-metadata")
     if removals:
         body["custom_metadata"] = {**body.get("custom_metadata", {}), **dict.fromkeys(removals)}
     try:
         reply = context.call(f"Error writing data to {path}", "PATCH", path, body)
     except CommandFailed as error:
-        if error.found_nothing:
-            return nothing_found(context, path)
+        if error.is_not_found:
+            return report_no_value(context, path)
         raise
-    return written(context, reply.envelope(), path)
+    return print_write_response(context, reply.envelope(), path)
 
 
 def _delete_metadata(context: Context) -> int:
-    path = _resolve_versioned_path(context).under("metadata")
-    return deleted(context, context.call(f"Error deleting {path}", "DELETE", path).envelope(), path)
+    path = _resolve_versioned_path(context).build_v2_path("metadata")
+    return print_delete_response(context, context.call(f"Error deleting {path}", "DELETE", path).envelope(), path)
 
 
 GET: Final = Command(

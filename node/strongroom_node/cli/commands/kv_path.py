@@ -4,7 +4,7 @@ from typing import Final, NamedTuple
 
 from strongroom_client.request import clean_path
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.engines import visible_engines, what_was_meant
+from strongroom_node.cli.engines import list_visible_engines, suggest_mount
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
 
@@ -23,15 +23,15 @@ class KVPath(NamedTuple):
     version: int
 
     @property
-    def plain(self) -> str:
+    def v1_path(self) -> str:
         """Return the API path in KV version 1: the mount followed by the key."""
         return f"{self.mount}/{self.key}" if self.key else self.mount
 
-    def under(self, prefix: str) -> str:
+    def build_v2_path(self, prefix: str) -> str:
         """Return the API path under a KV version 2 prefix, such as `data`, `metadata` or `delete`."""
         return f"{self.mount}/{prefix}/{self.key}" if self.key else f"{self.mount}/{prefix}"
 
-    def refuse_versions(self, flag: str) -> None:
+    def require_versioned(self, flag: str) -> None:
         """Raise UsageFailed on KV version 1, where an operation meant for one version would affect the only copy."""
         if self.version != 2:
             raise UsageFailed(
@@ -40,23 +40,23 @@ class KVPath(NamedTuple):
             )
 
 
-def resolve(context: Context) -> KVPath:
+def resolve_kv_path(context: Context) -> KVPath:
     """Resolve the first argument to a KV path. Raises CommandFailed or UsageFailed."""
     argument = clean_path(context.arguments[0])
-    given = clean_path(context.flags.text("mount")) if context.flags.has("mount") else ""
+    given = clean_path(context.flags.get_string("mount")) if context.flags.is_declared("mount") else ""
     if given:
-        mount, version = mount_of(context, given)
+        mount, version = find_kv_mount(context, given)
         return KVPath(mount or given, argument, version)
     if not argument:
         raise UsageFailed("The path is empty")
-    mount, version = mount_of(context, argument)
+    mount, version = find_kv_mount(context, argument)
     if not mount or not f"{argument}/".startswith(f"{mount}/"):
         mount = argument.partition("/")[0]
     key = argument[len(mount) :].strip("/")
     return KVPath(mount, key, version)
 
 
-def mount_of(context: Context, path: str) -> tuple[str, int]:
+def find_kv_mount(context: Context, path: str) -> tuple[str, int]:
     """Return the mount that contains a path, and its KV version. On a 404, as from old servers, assume version 1.
 
     Raises CommandFailed if the server returns another error or is unreachable.
@@ -66,7 +66,7 @@ def mount_of(context: Context, path: str) -> tuple[str, int]:
     except CommandFailed as error:
         if error.status == 404:
             return "", 1
-        hint = what_was_meant(path, visible_engines(context, "")) if error.status == 403 else ""
+        hint = suggest_mount(path, list_visible_engines(context, "")) if error.status == 403 else ""
         if hint:
             raise CommandFailed(f"{error}\n\n{hint}") from None
         raise

@@ -4,13 +4,13 @@ from typing import Final
 
 from strongroom_client.request import clean_path
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.data import deleted, written
-from strongroom_node.cli.commands.kv import no_such_version, pre_read
-from strongroom_node.cli.commands.kv_path import MOUNT, resolve
+from strongroom_node.cli.commands.data import print_delete_response, print_write_response
+from strongroom_node.cli.commands.kv import read_before_write, report_missing_version
+from strongroom_node.cli.commands.kv_path import MOUNT, resolve_kv_path
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
-from strongroom_node.cli.output import nothing_found, print_secret
+from strongroom_node.cli.output import print_secret, report_no_value
 
 VERSIONS: Final = Flag(
     "versions",
@@ -22,21 +22,21 @@ VERSIONS: Final = Flag(
 
 def _parse_versions(context: Context) -> list[str]:
     """Return the version numbers from all `-versions` flags."""
-    numbers = [number.strip() for text in context.flags.many("versions") for number in text.split(",")]
+    numbers = [number.strip() for text in context.flags.get_list("versions") for number in text.split(",")]
     return [number for number in numbers if number]
 
 
 def _delete_versions(context: Context) -> int:
-    kv = resolve(context)
+    kv = resolve_kv_path(context)
     versions = _parse_versions(context)
     if versions:
-        kv.refuse_versions("versions")
-        path = kv.under("delete")
+        kv.require_versioned("versions")
+        path = kv.build_v2_path("delete")
         reply = context.call(f"Error deleting {path}", "PUT", path, {"versions": versions})
     else:
-        path = kv.under("data") if kv.version == 2 else kv.plain
+        path = kv.build_v2_path("data") if kv.version == 2 else kv.v1_path
         reply = context.call(f"Error deleting {path}", "DELETE", path)
-    return deleted(context, reply.envelope(), path)
+    return print_delete_response(context, reply.envelope(), path)
 
 
 def _undelete_versions(context: Context) -> int:
@@ -51,29 +51,29 @@ def _update_versions(context: Context, verb: str, title: str) -> int:
     versions = _parse_versions(context)
     if not versions:
         raise UsageFailed(f'No versions provided, use the "-versions" flag to specify the version to {verb}.')
-    kv = resolve(context)
+    kv = resolve_kv_path(context)
     if kv.version != 2:
         raise UsageFailed(f"{title} not supported on KV Version 1")
-    path = kv.under(verb)
+    path = kv.build_v2_path(verb)
     secret = context.call(f"Error writing data to {path}", "PUT", path, {"versions": versions}).envelope()
-    return written(context, secret, path)
+    return print_write_response(context, secret, path)
 
 
 def _roll_back_secret(context: Context) -> int:
-    version = context.flags.number("version")
-    if not context.flags.given("version"):
+    version = context.flags.get_int("version")
+    if not context.flags.is_provided("version"):
         raise UsageFailed("Version flag must be specified")
     if version <= 0:
         raise UsageFailed(f'Invalid value "{version}" for the version flag')
-    kv = resolve(context)
+    kv = resolve_kv_path(context)
     if kv.version != 2:
         raise CommandFailed("K/V engine mount must be version 2 for rollback support")
-    path = kv.under("data")
-    newest = pre_read(context, path)
+    path = kv.build_v2_path("data")
+    newest = read_before_write(context, path)
     metadata = ((newest.data if newest else None) or {}).get("metadata")
     if not isinstance(metadata, dict) or "version" not in metadata:
-        return nothing_found(context, path)
-    wanted = pre_read(context, path, version)
+        return report_no_value(context, path)
+    wanted = read_before_write(context, path, version)
     body = (wanted.data if wanted else None) or {}
     data, about = body.get("data"), body.get("metadata")
     if isinstance(about, dict) and about.get("destroyed"):
@@ -81,7 +81,7 @@ def _roll_back_secret(context: Context) -> int:
     if isinstance(about, dict) and about.get("deletion_time"):
         raise CommandFailed("Cannot roll back to a version that has been deleted")
     if not isinstance(data, dict):
-        return no_such_version(context, kv, version)
+        return report_missing_version(context, kv, version)
     write = {"data": data, "options": {"cas": metadata["version"]}}
     secret = context.call(f"Error writing data to {path}", "PUT", path, write).envelope()
     return print_secret(context, secret)
@@ -95,7 +95,7 @@ def _enable_versioning(context: Context) -> int:
         f"sys/mounts/{mount}tune",
         {"options": {"version": "2"}},
     )
-    context.streams.line(f"Success! Tuned the secrets engine at: {mount}")
+    context.streams.print_line(f"Success! Tuned the secrets engine at: {mount}")
     return 0
 
 

@@ -24,7 +24,7 @@ def _look_up_lease(context: Context) -> int:
 
 def _renew_lease(context: Context) -> int:
     # The two-argument form predates Vault 0.9.2: the second argument is the increment in seconds.
-    lease, increment = _require_lease_id(context), context.flags.number("increment") // SECOND
+    lease, increment = _require_lease_id(context), context.flags.get_int("increment") // SECOND
     if len(context.arguments) == 2:
         if not context.arguments[1].isdigit():
             raise UsageFailed(f"Invalid increment: {context.arguments[1]}")
@@ -36,24 +36,24 @@ def _renew_lease(context: Context) -> int:
 def _revoke_lease(context: Context) -> int:
     flags = context.flags
     lease = context.arguments[0]
-    is_prefix, is_forced, is_sync = flags.on("prefix"), flags.on("force"), flags.on("sync")
+    is_prefix, is_forced, is_sync = flags.get_bool("prefix"), flags.get_bool("force"), flags.get_bool("sync")
     if is_forced and not is_prefix:
         raise UsageFailed("Specifying -force requires also specifying -prefix")
     if is_forced:
-        context.streams.note(
+        context.streams.print_stderr(
             "Warning! Force-removing leases can cause Vault to become out of sync with\nsecret engines!",
         )
         context.call(f"Error force revoking leases with prefix {lease}", "PUT", f"sys/leases/revoke-force/{lease}")
-        context.streams.line(f"Success! Force revoked any leases with prefix: {lease}")
+        context.streams.print_line(f"Success! Force revoked any leases with prefix: {lease}")
         return OK
     kind, doing = ("revoke-prefix", "leases with prefix ") if is_prefix else ("revoke", "lease ")
     context.call(f"Error revoking {doing}{lease}", "PUT", f"sys/leases/{kind}/{lease}", {"sync": is_sync})
     if not is_sync:
-        context.streams.line("All revocation operations queued successfully!")
+        context.streams.print_line("All revocation operations queued successfully!")
     elif is_prefix:
-        context.streams.line(f"Success! Revoked any leases with prefix: {lease}")
+        context.streams.print_line(f"Success! Revoked any leases with prefix: {lease}")
     else:
-        context.streams.line(f"Success! Revoked lease: {lease}")
+        context.streams.print_line(f"Success! Revoked lease: {lease}")
     return OK
 
 

@@ -8,14 +8,14 @@ from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import DryRun, SyncClient
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.commands import login_mfa
-from strongroom_node.cli.commands.credentials import Credentials, LoginFailed
+from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed
 from strongroom_node.cli.commands.login_methods import METHODS
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_strings
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import OUTPUT, Flag
-from strongroom_node.cli.go_format import wrap
-from strongroom_node.cli.output import print_secret, secret_field
+from strongroom_node.cli.go_format import wrap_text
+from strongroom_node.cli.output import get_secret_field, print_secret
 
 UNKNOWN_METHOD: Final = (
     'Unknown auth method: {method}. Use "{program} auth list" to see the complete list of auth methods. '
@@ -30,7 +30,7 @@ NOT_STORED: Final = (
     "with each request to Vault."
 )
 NOT_PERSISTED: Final = "Authentication was successful, but the token was not persisted."
-SHOWN: Final = " The resulting token is shown below for your records."
+TOKEN_DISPLAYED: Final = " The resulting token is shown below for your records."
 DONE: Final = (
     "Success! You are now authenticated. The token information displayed below is already stored in the token "
     'helper. You do NOT need to run "{program} login" again. Future Vault requests will automatically use this token.'
@@ -40,27 +40,27 @@ DONE_NOT_STORED: Final = "Success! You are now authenticated. The token informat
 
 def _run_login(context: Context) -> int:
     flags = context.flags
-    method = flags.text("method")
+    method = flags.get_string("method")
     run = METHODS.get(method)
     if run is None:
-        raise UsageFailed(wrap(UNKNOWN_METHOD.format(method=method, program=context.program), 0))
-    client = context.client()
+        raise UsageFailed(wrap_text(UNKNOWN_METHOD.format(method=method, program=context.program), 0))
+    client = context.create_client()
     credentials = _parse_credentials(context, method)
-    is_token_only = flags.on("token-only")
-    is_stored = not (flags.on("no-store") or is_token_only)
+    is_token_only = flags.get_bool("token-only")
+    is_stored = not (flags.get_bool("no-store") or is_token_only)
     try:
         secret = run.authenticate(client, credentials)
         if secret is not None and secret.wrap_info is not None and is_stored:
             secret = _unwrap_login(client, secret)
         if secret is not None:
-            secret = login_mfa.finish(context, client, secret, credentials.ask)
+            secret = login_mfa.complete_mfa(context, client, secret, credentials.ask)
     except DryRun:
         raise
     except (LoginFailed, ClientError) as error:
         raise CommandFailed(f"Error authenticating: {error}") from error
     if secret is None or (secret.auth is None and secret.wrap_info is None):
         raise CommandFailed("Vault returned a token, but no further information is known about it.", SERVER_ERROR)
-    if login_mfa.is_unfinished(secret):
+    if login_mfa.requires_mfa(secret):
         return print_secret(context, secret)
     if is_stored and not _store_token(context, secret):
         _print_login(context, secret, is_token_only=False, is_stored=None)
@@ -68,16 +68,16 @@ def _run_login(context: Context) -> int:
     if (
         not is_stored
         and secret.auth is not None
-        and not (is_token_only or flags.text("field") or context.format != "table")
+        and not (is_token_only or flags.get_string("field") or context.format != "table")
     ):
-        context.streams.note(wrap(NOT_STORED, 0) + "\n")
+        context.streams.print_stderr(wrap_text(NOT_STORED, 0) + "\n")
     return _print_login(context, secret, is_token_only=is_token_only, is_stored=is_stored)
 
 
-def _parse_credentials(context: Context, method: str) -> Credentials:
+def _parse_credentials(context: Context, method: str) -> LoginCredentials:
     arguments = list(context.arguments)
     if method == "token" and arguments[:1] in (["-"], ["token=-"]):
-        arguments[0] = f"token={context.streams.read_all().strip()}"
+        arguments[0] = f"token={context.streams.read_text().strip()}"
     elif method == "token" and arguments and "=" not in arguments[0]:
         arguments[0] = f"token={arguments[0]}"
     try:
@@ -85,10 +85,14 @@ def _parse_credentials(context: Context, method: str) -> Credentials:
     except UsageFailed as error:
         text = str(error).replace("Failed to parse K=V data", "Error parsing configuration", 1)
         raise UsageFailed(text) from error
-    path = context.flags.text("path").strip("/") or values.pop("mount", "").strip("/") or method
-    is_silent = context.flags.on("non-interactive")
-    return Credentials(
-        path, values, context.environment, None if is_silent else context.streams.ask_hidden, context.streams.note
+    path = context.flags.get_string("path").strip("/") or values.pop("mount", "").strip("/") or method
+    is_silent = context.flags.get_bool("non-interactive")
+    return LoginCredentials(
+        path,
+        values,
+        context.environment,
+        None if is_silent else context.streams.prompt_hidden,
+        context.streams.print_stderr,
     )
 
 
@@ -104,31 +108,31 @@ def _store_token(context: Context, secret: ResponseEnvelope) -> bool:
     if not token:
         return True
     try:
-        context.helper().store(token)
+        context.load_token_helper().store(token)
     except ClientError as error:
-        shown = "" if context.flags.on("no-print") else SHOWN
-        context.streams.note(f"Error storing token: {error}\n\n{wrap(NOT_PERSISTED + shown, 0)}\n")
+        shown = "" if context.flags.get_bool("no-print") else TOKEN_DISPLAYED
+        context.streams.print_stderr(f"Error storing token: {error}\n\n{wrap_text(NOT_PERSISTED + shown, 0)}\n")
         return False
     if variable(context.environment, "TOKEN"):
-        context.streams.note(wrap(TOKEN_IS_SET, 0) + "\n")
+        context.streams.print_stderr(wrap_text(TOKEN_IS_SET, 0) + "\n")
     return True
 
 
 def _print_login(context: Context, secret: ResponseEnvelope, *, is_token_only: bool, is_stored: bool | None) -> int:
     """Print the result of a login. `is_stored` is None if a storage failure has already been reported."""
     if is_token_only:
-        context.streams.raw(str(secret_field(secret, "token" if secret.auth else "wrapping_token") or ""))
+        context.streams.print_raw(str(get_secret_field(secret, "token" if secret.auth else "wrapping_token") or ""))
         return OK
-    if context.flags.on("no-print"):
+    if context.flags.get_bool("no-print"):
         return OK
     if (
         context.format == "table"
         and secret.auth is not None
         and is_stored is not None
-        and not context.flags.text("field")
+        and not context.flags.get_string("field")
     ):
         text = (DONE if is_stored else DONE_NOT_STORED).format(program=context.program)
-        context.streams.line(wrap(text, 0) + "\n")
+        context.streams.print_line(wrap_text(text, 0) + "\n")
     return print_secret(context, secret)
 
 

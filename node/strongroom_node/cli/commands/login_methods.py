@@ -11,13 +11,13 @@ from strongroom_client.aws_signature import AWSKeys
 from strongroom_client.errors import APIError, CredentialsUnavailable
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
-from strongroom_node.cli.commands.credentials import Credentials, LoginFailed
+from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed
 
 
 class Method(NamedTuple):
     """An auth method's login function and help text."""
 
-    authenticate: Callable[[SyncClient, Credentials], ResponseEnvelope | None]
+    authenticate: Callable[[SyncClient, LoginCredentials], ResponseEnvelope | None]
     help: str
 
 
@@ -28,8 +28,8 @@ def _send(client: SyncClient, request: LoginRequest) -> ResponseEnvelope | None:
     return client.call("PUT", request.path, request.body).envelope()
 
 
-def _log_in_with_token(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
-    token = credentials.secret("token", "Token (will be hidden): ").strip()
+def _log_in_with_token(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
+    token = credentials.get_or_prompt("token", "Token (will be hidden): ").strip()
     if not token:
         raise LoginFailed("missing token")
     if credentials.values.get("lookup", "true") in {"false", "0", "f"}:
@@ -41,13 +41,15 @@ def _log_in_with_token(client: SyncClient, credentials: Credentials) -> Response
     return convert_token_lookup({**reply.data(), "id": token})
 
 
-def _log_in_with_password(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
-    username = credentials.need("username").lower() if credentials.path == "userpass" else credentials.need("username")
+def _log_in_with_password(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
+    username = (
+        credentials.require("username").lower() if credentials.path == "userpass" else credentials.require("username")
+    )
     values = credentials.values
     request = requests.build_password_login(
         credentials.path,
         username,
-        credentials.secret("password", PASSWORD),
+        credentials.get_or_prompt("password", PASSWORD),
         passcode=values.get("passcode") or values.get("totp", ""),
         method=values.get("method", ""),
         provider=values.get("provider", ""),
@@ -55,34 +57,34 @@ def _log_in_with_password(client: SyncClient, credentials: Credentials) -> Respo
     return _send(client, request)
 
 
-def _log_in_with_ldap(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
+def _log_in_with_ldap(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     named = credentials.values.get("username") or credentials.environment.get("LOGNAME") or ""
     named = named or credentials.environment.get("USER", "")
     return _log_in_with_password(client, credentials._replace(values={**credentials.values, "username": named}))
 
 
-def _log_in_with_github(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
+def _log_in_with_github(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     found = credentials.values.get("token") or credentials.environment.get("VAULT_AUTH_GITHUB_TOKEN", "")
     given = credentials._replace(values={**credentials.values, "token": found})
-    token = given.secret("token", "GitHub Personal Access Token (will be hidden): ")
+    token = given.get_or_prompt("token", "GitHub Personal Access Token (will be hidden): ")
     return _send(client, requests.build_github_login(credentials.path, token))
 
 
-def _log_in_with_cert(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
+def _log_in_with_cert(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     return _send(client, requests.build_cert_login(credentials.path, credentials.values.get("name", "")))
 
 
-def _log_in_with_approle(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
-    role_id, secret_id = credentials.need("role_id"), credentials.values.get("secret_id", "")
+def _log_in_with_approle(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
+    role_id, secret_id = credentials.require("role_id"), credentials.values.get("secret_id", "")
     return _send(client, requests.build_approle_login(credentials.path, role_id, secret_id))
 
 
-def _log_in_with_jwt(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
-    jwt = credentials.secret("jwt", "JWT (will be hidden): ")
+def _log_in_with_jwt(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
+    jwt = credentials.get_or_prompt("jwt", "JWT (will be hidden): ")
     return _send(client, requests.build_jwt_login(credentials.path, jwt, credentials.values.get("role", "")))
 
 
-def _log_in_with_aws(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
+def _log_in_with_aws(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     values = credentials.values
     if values.get("aws_access_key_id") and values.get("aws_secret_access_key"):
         keys = AWSKeys(
@@ -97,7 +99,7 @@ def _log_in_with_aws(client: SyncClient, credentials: Credentials) -> ResponseEn
     return _send(client, build_aws_login(credentials.path, keys, time.time(), **options))
 
 
-def _log_in_with_oidc(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
+def _log_in_with_oidc(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     from strongroom_node.cli.commands.login_oidc import authenticate  # only this method needs a listener
 
     return authenticate(client, credentials)

@@ -4,19 +4,21 @@ from typing import Any, Final
 
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
-from strongroom_node.cli.commands.credentials import Ask
+from strongroom_node.cli.commands.credentials import SendLoginRequest
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.go_format import wrap
+from strongroom_node.cli.go_format import wrap_text
 from strongroom_node.cli.streams import NotTerminal
 
-STILL_NEEDED: Final = (
+MFA_STILL_REQUIRED: Final = (
     "The login needs a second factor before there is a token. Send mfa_request_id with a passcode for one method of "
     "each constraint to sys/mfa/validate."
 )
-_ASKING: Final = "The server asks for the confirmation now: answer on your device."
+_PUSH_SENT: Final = "The server asks for the confirmation now: answer on your device."
 
 
-def finish(context: Context, client: SyncClient, secret: ResponseEnvelope, ask: Ask | None) -> ResponseEnvelope | None:
+def complete_mfa(
+    context: Context, client: SyncClient, secret: ResponseEnvelope, ask: SendLoginRequest | None
+) -> ResponseEnvelope | None:
     """Complete a login's MFA requirement interactively, and return the response with the token.
 
     Return `secret` unchanged if it needs no MFA, if no passcode can be obtained, or if a constraint offers several
@@ -27,19 +29,21 @@ def finish(context: Context, client: SyncClient, secret: ResponseEnvelope, ask: 
         return secret
     payload = _prompt_for_passcodes(context, _select_sole_methods(requirement), ask)
     if not payload:
-        context.streams.note(wrap(STILL_NEEDED, 0) + "\n")
+        context.streams.print_stderr(wrap_text(MFA_STILL_REQUIRED, 0) + "\n")
         return secret
     body = {"mfa_request_id": requirement.get("mfa_request_id"), "mfa_payload": payload}
     return client.call("PUT", "sys/mfa/validate", body).envelope()
 
 
-def _prompt_for_passcodes(context: Context, methods: list[dict[str, Any]], ask: Ask | None) -> dict[str, list[str]]:
+def _prompt_for_passcodes(
+    context: Context, methods: list[dict[str, Any]], ask: SendLoginRequest | None
+) -> dict[str, list[str]]:
     """Prompt for each method's passcode and return the MFA payload, or an empty dict if a passcode is missing."""
     payload: dict[str, list[str]] = {}
     for method in methods:
         payload[str(method.get("id"))] = []
         if not method.get("uses_passcode"):
-            context.streams.note(_ASKING)
+            context.streams.print_stderr(_PUSH_SENT)
             continue
         shown = f'Passcode of "{method.get("name") or method.get("id")}" ({method.get("type")}, will be hidden): '
         try:
@@ -52,7 +56,7 @@ def _prompt_for_passcodes(context: Context, methods: list[dict[str, Any]], ask: 
     return payload
 
 
-def is_unfinished(secret: ResponseEnvelope) -> bool:
+def requires_mfa(secret: ResponseEnvelope) -> bool:
     """Return whether the login still requires a second factor."""
     return bool((secret.auth or {}).get("mfa_requirement"))
 

@@ -14,10 +14,10 @@ from urllib.parse import parse_qs, urlsplit
 
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
-from strongroom_node.cli.commands.credentials import Credentials, LoginFailed
+from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed
 
 PORT: Final = "8250"
-WAIT_SECONDS_MAX: Final = 600.0
+CALLBACK_TIMEOUT_SECONDS: Final = 600.0
 """Matches the time after which the server expires a pending login."""
 FORM_BYTES_MAX: Final = 1 << 20
 CALLBACK: Final = "/oidc/callback"
@@ -45,7 +45,7 @@ class _Listener(ThreadingMixIn, TCPServer):
         """Wait for the provider's callback and return its parameters. Raises LoginFailed on timeout."""
         threading.Thread(target=self.serve_forever, kwargs={"poll_interval": 0.1}, daemon=True).start()
         try:
-            return self.answers.get(timeout=WAIT_SECONDS_MAX)
+            return self.answers.get(timeout=CALLBACK_TIMEOUT_SECONDS)
         except Empty:
             raise LoginFailed("nobody logged in within ten minutes") from None
         finally:
@@ -86,7 +86,7 @@ class _Handler(BaseHTTPRequestHandler):
         """Suppress request logging, because the URL contains the authorization code."""
 
 
-def authenticate(client: SyncClient, credentials: Credentials) -> ResponseEnvelope | None:
+def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     """Start the listener, send the browser to the provider, and log in with the callback. Raises LoginFailed."""
     values = credentials.values
     try:
@@ -118,7 +118,7 @@ def _complete_login(client: SyncClient, path: str, answer: dict[str, str], nonce
     return client.call("GET", path, query=query).envelope()
 
 
-def _open_browser(url: str, credentials: Credentials) -> bool:
+def _open_browser(url: str, credentials: LoginCredentials) -> bool:
     """Open a URL in the user's browser, and return whether a launcher was found."""
     program = shutil.which("open" if sys.platform == "darwin" else "xdg-open", path=credentials.environment.get("PATH"))
     if program is None:

@@ -6,7 +6,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT
-from strongroom_node.cli.go_format import plain
+from strongroom_node.cli.go_format import format_go_value
 from strongroom_node.cli.output import print_value
 
 COLUMNS: Final = {
@@ -29,8 +29,8 @@ def _run(context: Context) -> int:
     members = [node for node in nodes if isinstance(node, dict)] if isinstance(nodes, list) else []
     has_zones = any(node.get("redundancy_zone") for node in members)
     shown = {title: key for title, key in COLUMNS.items() if has_zones or key != "redundancy_zone"}
-    rows = [["" if node.get(key) is None else plain(node[key]) for key in shown.values()] for node in members]
-    context.streams.table(list(shown), rows)
+    rows = [["" if node.get(key) is None else format_go_value(node[key]) for key in shown.values()] for node in members]
+    context.streams.print_table(list(shown), rows)
     return OK
 
 

@@ -12,20 +12,20 @@ from strongroom_node.cli.flags import Flag
 
 def _run_migrate(context: Context) -> int:
     flags = context.flags
-    paths = flags.many("config")
+    paths = flags.get_list("config")
     if not paths:
         raise CommandFailed("Must specify exactly one config path using -config", 1)
-    if flags.text("start"):
+    if flags.get_string("start"):
         raise CommandFailed("-start is not available: a copy is whole, or there is none. Run it without -start.", 1)
-    if flags.on("reset"):
-        context.streams.line("There is no migration lock to reset.")
+    if flags.get_bool("reset"):
+        context.streams.print_line("There is no migration lock to reset.")
         return OK
     try:
         module = import_module("strongroom_node.server.migration")
     except ImportError as error:
         raise CommandFailed(f"The server's parts are not installed here: {error.name} is missing.", 2) from error
     try:
-        context.streams.line(module.migrate(paths, os.environ))
+        context.streams.print_line(module.migrate(paths, os.environ))
     except module.MigrationFailed as error:
         raise CommandFailed(f"Error migrating: {error}", 2) from error
     return OK

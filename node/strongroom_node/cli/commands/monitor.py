@@ -11,19 +11,21 @@ from strongroom_node.cli.flags import Flag
 
 LEVELS: Final = ("trace", "debug", "info", "warn", "error")
 FORMATS: Final = ("standard", "json")
-SILENCE_SECONDS_MAX: Final = 86_400.0
+READ_TIMEOUT_SECONDS: Final = 86_400.0
 """Read timeout for the stream; an idle server may log nothing for a long time."""
 
 
 def _stream_log(context: Context) -> int:
-    level, style = context.flags.text("log-level").lower(), context.flags.text("log-format").lower()
+    level, style = context.flags.get_string("log-level").lower(), context.flags.get_string("log-format").lower()
     if level not in LEVELS:
         raise UsageFailed(f"{level} is an unknown log level. Valid log levels are: [{' '.join(LEVELS)}]")
     if style not in FORMATS:
         raise UsageFailed(f"{style} is an unknown log format. Valid log formats are: [{' '.join(FORMATS)}]")
     query = {"log_level": level, "log_format": style}
     try:
-        with context.client().open("GET", "sys/monitor", query=query, timeout_seconds=SILENCE_SECONDS_MAX) as response:
+        with context.create_client().open(
+            "GET", "sys/monitor", query=query, timeout_seconds=READ_TIMEOUT_SECONDS
+        ) as response:
             for line in iter_chunks(response.readline):
                 context.streams.write(line.decode("utf-8", "replace"))
                 context.streams.flush()

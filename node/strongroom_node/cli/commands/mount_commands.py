@@ -5,26 +5,26 @@ from typing import Final, NamedTuple
 
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.mounts import (
-    enable_config,
-    enable_flags,
-    mounts_table,
-    move,
-    options_of,
+    build_enable_config,
+    build_mount_options,
+    build_mounts_table,
+    build_tune_body,
+    declare_enable_flags,
+    declare_tune_flags,
+    move_mount,
     print_mounts_json,
     read_mounts,
-    tune_body,
-    tune_flags,
 )
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import plain
-from strongroom_node.cli.output import print_reply_warnings
+from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.output import print_response_warnings
 
 DETAILED: Final = Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")
 
 
-class Mounted(NamedTuple):
+class MountKind(NamedTuple):
     """A kind of mount, with Vault's messages for it. `{}` in a message is replaced by the type, such as `kv`."""
 
     noun: str
@@ -42,29 +42,29 @@ class Mounted(NamedTuple):
     def enable(self, context: Context) -> int:
         """Run `enable`."""
         flags, kind = context.flags, context.arguments[0].strip()
-        name = flags.text("plugin-name") if kind == "plugin" else kind
-        path = (flags.text("path").strip("/") or name) + "/"
+        name = flags.get_string("plugin-name") if kind == "plugin" else kind
+        path = (flags.get_string("path").strip("/") or name) + "/"
         body = {
             "type": name,
-            "description": flags.text("description"),
-            "config": enable_config(context),
-            "local": flags.on("local"),
-            "seal_wrap": flags.on("seal-wrap"),
-            "external_entropy_access": flags.on("external-entropy-access"),
-            "options": options_of(context),
+            "description": flags.get_string("description"),
+            "config": build_enable_config(context),
+            "local": flags.get_bool("local"),
+            "seal_wrap": flags.get_bool("seal-wrap"),
+            "external_entropy_access": flags.get_bool("external-entropy-access"),
+            "options": build_mount_options(context),
         }
-        print_reply_warnings(
+        print_response_warnings(
             context, context.call(self.enabling_failed.format(kind), "POST", f"{self.api}/{path}", body)
         )
         thing = f"{kind} plugin" if kind == "plugin" else f"{kind} {self.noun}"
-        context.streams.line(f"Success! Enabled {self.enabled.format(thing)} at: {path}")
+        context.streams.print_line(f"Success! Enabled {self.enabled.format(thing)} at: {path}")
         return OK
 
     def disable(self, context: Context) -> int:
         """Run `disable`."""
         path = context.arguments[0].strip("/") + "/"
         context.call(f"Error disabling {self.noun} at {path}", "DELETE", f"{self.api}/{path}")
-        context.streams.line(f"Success! Disabled the {self.noun} (if it existed) at: {path}")
+        context.streams.print_line(f"Success! Disabled the {self.noun} (if it existed) at: {path}")
         return OK
 
     def list(self, context: Context) -> int:
@@ -72,36 +72,42 @@ class Mounted(NamedTuple):
         mounts = read_mounts(context, self.listing_failed, self.api)
         if context.format != "table":
             return print_mounts_json(context, mounts)
-        if context.flags.on("detailed"):
-            context.streams.table(*mounts_table(mounts, has_token_type=self.prefix == "auth/"))
+        if context.flags.get_bool("detailed"):
+            context.streams.print_table(*build_mounts_table(mounts, has_token_type=self.prefix == "auth/"))
             return OK
-        rows = [[path, *(plain(mount.get(key) or "") for key in self.columns)] for path, mount in mounts.items()]
+        rows = [
+            [path, *(format_go_value(mount.get(key) or "") for key in self.columns)] for path, mount in mounts.items()
+        ]
         titles = (key.removeprefix("plugin_").capitalize() for key in self.columns)
-        context.streams.table(("Path", *titles), rows)
+        context.streams.print_table(("Path", *titles), rows)
         return OK
 
     def tune(self, context: Context) -> int:
         """Run `tune`."""
         path = context.arguments[0].strip("/") + "/"
         url = f"sys/mounts/{self.prefix}{path}tune"
-        print_reply_warnings(context, context.call(f"Error tuning {self.noun} {path}", "POST", url, tune_body(context)))
-        context.streams.line(f"Success! Tuned the {self.noun} at: {path}")
+        print_response_warnings(
+            context, context.call(f"Error tuning {self.noun} {path}", "POST", url, build_tune_body(context))
+        )
+        context.streams.print_line(f"Success! Tuned the {self.noun} at: {path}")
         return OK
 
     def move(self, context: Context) -> int:
         """Run `move`."""
-        return move(context, self.noun, self.prefix)
+        return move_mount(context, self.noun, self.prefix)
 
 
-def mount_commands(kind: Mounted, enable: str, disable: str, tune: str, move: str) -> tuple[Command, ...]:
+def build_mount_commands(kind: MountKind, enable: str, disable: str, tune: str, move: str) -> tuple[Command, ...]:
     """Build the `enable`, `disable`, `list`, `tune` and `move` commands of one kind. The strings are help texts."""
-    shared = tune_flags(kind.noun.split()[-1])
+    shared = declare_tune_flags(kind.noun.split()[-1])
 
     def on_mount(usage: str, text: str, run: Callable[[Context], int], *flags: Flag) -> Command:
         return Command(f"[options] {usage}", text, run, flags, arguments_min=1, arguments_max=1)
 
     return (
-        on_mount("TYPE", enable, kind.enable, *shared, *enable_flags(kind.noun.split()[-1]), *kind.enable_flags),
+        on_mount(
+            "TYPE", enable, kind.enable, *shared, *declare_enable_flags(kind.noun.split()[-1]), *kind.enable_flags
+        ),
         on_mount("PATH", disable, kind.disable),
         Command("[options]", f"Lists the mounted {kind.noun}s.", kind.list, flags=(FORMAT, DETAILED)),
         on_mount("PATH", tune, kind.tune, *shared, *kind.tune_flags),

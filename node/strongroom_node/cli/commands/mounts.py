@@ -10,7 +10,7 @@ from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import Flag
-from strongroom_node.cli.go_format import plain
+from strongroom_node.cli.go_format import format_go_value
 from strongroom_node.cli.output import print_value
 
 CONFIG_KEYS: Final = ("default_lease_ttl", "max_lease_ttl", "force_no_cache")
@@ -38,7 +38,7 @@ _HEADER_LISTS: Final = (
 )
 
 
-def tune_flags(noun: str) -> tuple[Flag, ...]:
+def declare_tune_flags(noun: str) -> tuple[Flag, ...]:
     """Return the flags that `enable` and `tune` share."""
     return (
         *(Flag(name, f"{text} May be repeated.", kind="strings") for name, _, text in _HEADER_LISTS),
@@ -60,7 +60,7 @@ def tune_flags(noun: str) -> tuple[Flag, ...]:
     )
 
 
-def enable_flags(noun: str) -> tuple[Flag, ...]:
+def declare_enable_flags(noun: str) -> tuple[Flag, ...]:
     """Return the flags that only `enable` has."""
     return (
         Flag("external-entropy-access", "Let the mount use an external source of entropy.", kind="bool"),
@@ -72,35 +72,35 @@ def enable_flags(noun: str) -> tuple[Flag, ...]:
     )
 
 
-def options_of(context: Context) -> dict[str, str] | None:
+def build_mount_options(context: Context) -> dict[str, str] | None:
     """Return the mount options, including `-version`, or None if there are none."""
-    options = context.flags.pairs("options")
-    if context.flags.number("version") > 0:
-        options["version"] = str(context.flags.number("version"))
+    options = context.flags.get_pairs("options")
+    if context.flags.get_int("version") > 0:
+        options["version"] = str(context.flags.get_int("version"))
     return options or None
 
 
-def enable_config(context: Context) -> Body:
+def build_enable_config(context: Context) -> Body:
     """Build the `config` section of an enable request."""
     flags = context.flags
     config: Body = {
         "options": None,
-        "default_lease_ttl": format_duration(flags.number("default-lease-ttl")),
-        "max_lease_ttl": format_duration(flags.number("max-lease-ttl")),
-        "force_no_cache": flags.on("force-no-cache"),
+        "default_lease_ttl": format_duration(flags.get_int("default-lease-ttl")),
+        "max_lease_ttl": format_duration(flags.get_int("max-lease-ttl")),
+        "force_no_cache": flags.get_bool("force-no-cache"),
     }
     return config | _collect_list_flags(context) | _collect_settings(context)
 
 
-def tune_body(context: Context) -> Body:
+def build_tune_body(context: Context) -> Body:
     """Build the body of a tune request from the flags that were set. An empty TTL leaves the TTL unchanged."""
     flags = context.flags
     body: Body = {
-        "options": options_of(context),
+        "options": build_mount_options(context),
         "default_lease_ttl": _format_ttl_flag(context, "default-lease-ttl"),
     }
-    if flags.given("description"):
-        body["description"] = flags.text("description")
+    if flags.is_provided("description"):
+        body["description"] = flags.get_string("description")
     body |= {"max_lease_ttl": _format_ttl_flag(context, "max-lease-ttl"), "force_no_cache": False}
     body |= _collect_list_flags(context) | _collect_settings(context)
     lockout = _collect_lockout_flags(context)
@@ -108,38 +108,38 @@ def tune_body(context: Context) -> Body:
 
 
 def _format_ttl_flag(context: Context, name: str) -> str:
-    length = context.flags.number(name)
+    length = context.flags.get_int(name)
     if length == 0:
         return ""
     return "system" if length == -1 * SECOND else format_duration(length)
 
 
 def _collect_list_flags(context: Context) -> Body:
-    return {key: context.flags.many(name) for name, key, _ in _HEADER_LISTS if context.flags.given(name)}
+    return {key: context.flags.get_list(name) for name, key, _ in _HEADER_LISTS if context.flags.is_provided(name)}
 
 
 def _collect_settings(context: Context) -> Body:
     """Collect the given flags whose request field has the same name."""
     flags = context.flags
     readers = (
-        (flags.text, ("listing-visibility", "plugin-version", "token-type", "identity-token-key")),
-        (flags.many, ("allowed-managed-keys", "delegated-auth-accessors")),
-        (flags.on, ("override-pinned-version", "trim-request-trailing-slashes")),
+        (flags.get_string, ("listing-visibility", "plugin-version", "token-type", "identity-token-key")),
+        (flags.get_list, ("allowed-managed-keys", "delegated-auth-accessors")),
+        (flags.get_bool, ("override-pinned-version", "trim-request-trailing-slashes")),
     )
-    return {name.replace("-", "_"): read(name) for read, names in readers for name in names if flags.given(name)}
+    return {name.replace("-", "_"): read(name) for read, names in readers for name in names if flags.is_provided(name)}
 
 
 def _collect_lockout_flags(context: Context) -> Body:
     """Collect the user lockout flags that were set. Only auth methods have them."""
     flags = context.flags
     found: Body = {}
-    if flags.given("user-lockout-threshold"):
-        found["lockout_threshold"] = str(flags.number("user-lockout-threshold"))
+    if flags.is_provided("user-lockout-threshold"):
+        found["lockout_threshold"] = str(flags.get_int("user-lockout-threshold"))
     for name in ("duration", "counter-reset-duration"):
-        if flags.given(f"user-lockout-{name}"):
-            found[f"lockout_{name.replace('-', '_')}"] = format_duration(flags.number(f"user-lockout-{name}"))
-    if flags.given("user-lockout-disable"):
-        found["lockout_disable"] = flags.on("user-lockout-disable")
+        if flags.is_provided(f"user-lockout-{name}"):
+            found[f"lockout_{name.replace('-', '_')}"] = format_duration(flags.get_int(f"user-lockout-{name}"))
+    if flags.is_provided("user-lockout-disable"):
+        found["lockout_disable"] = flags.get_bool("user-lockout-disable")
     return found
 
 
@@ -163,17 +163,19 @@ def _order_mount_keys(mount: Body) -> Body:
     return ordered
 
 
-def ttl_cell(config: Any, key: str, kind: str) -> str:
+def format_ttl_cell(config: Any, key: str, kind: str) -> str:
     """Format a mount's TTL for a table: seconds, `system` for zero, or `n/a` for mounts without leases."""
     if kind in {"system", "cubbyhole"}:
         return "n/a"
     value = config.get(key) if isinstance(config, dict) else None
     if not isinstance(value, int) or value == 0:
         return "system"
-    return plain(value)
+    return format_go_value(value)
 
 
-def mounts_table(mounts: Mapping[str, Body], *, has_token_type: bool = False) -> tuple[list[str], list[list[str]]]:
+def build_mounts_table(
+    mounts: Mapping[str, Body], *, has_token_type: bool = False
+) -> tuple[list[str], list[list[str]]]:
     """Return the header and rows of the detailed table."""
     header = ["Path", "Plugin", "Accessor", "Default TTL", "Max TTL"]
     header += ["Token Type"] if has_token_type else ["Force No Cache"]
@@ -186,12 +188,14 @@ def mounts_table(mounts: Mapping[str, Body], *, has_token_type: bool = False) ->
         kind = str(mount.get("type") or "")
         if kind == "plugin":
             kind = str(settings.get("plugin_name") or kind)
-        row = [path, kind, plain(mount.get("accessor", ""))]
-        row += [ttl_cell(settings, "default_lease_ttl", kind), ttl_cell(settings, "max_lease_ttl", kind)]
-        row.append(plain(settings.get("token_type", "") if has_token_type else settings.get("force_no_cache", False)))
+        row = [path, kind, format_go_value(mount.get("accessor", ""))]
+        row += [format_ttl_cell(settings, "default_lease_ttl", kind), format_ttl_cell(settings, "max_lease_ttl", kind)]
+        row.append(
+            format_go_value(settings.get("token_type", "") if has_token_type else settings.get("force_no_cache", False))
+        )
         row.append("local" if mount.get("local") else "replicated")
-        row += [plain(mount.get(key, False)) for key in ("seal_wrap", "external_entropy_access")]
-        row.append(plain(mount.get("options") or {}))
+        row += [format_go_value(mount.get(key, False)) for key in ("seal_wrap", "external_entropy_access")]
+        row.append(format_go_value(mount.get("options") or {}))
         names = (
             "description",
             "uuid",
@@ -200,11 +204,11 @@ def mounts_table(mounts: Mapping[str, Body], *, has_token_type: bool = False) ->
             "running_sha256",
             "deprecation_status",
         )
-        rows.append(row + [plain(mount.get(key) or "") for key in names])
+        rows.append(row + [format_go_value(mount.get(key) or "") for key in names])
     return header, rows
 
 
-def move(context: Context, noun: str, prefix: str) -> int:
+def move_mount(context: Context, noun: str, prefix: str) -> int:
     """Move a mount, and poll until the server reports the outcome."""
     import time
 
@@ -214,9 +218,9 @@ def move(context: Context, noun: str, prefix: str) -> int:
     data = context.call(doing, "POST", "sys/remount", body).data()
     migration = str(data.get("migration_id") or "")
     shown = f"{noun} {source} to {target}, with migration ID {migration}"
-    context.streams.line(f"Started moving {shown}")
+    context.streams.print_line(f"Started moving {shown}")
     while migration:
-        client = context.client()
+        client = context.create_client()
         try:
             status = client.call("GET", f"sys/remount/status/{migration}").data()
         except DryRun:
@@ -228,9 +232,9 @@ def move(context: Context, noun: str, prefix: str) -> int:
         if state == "success":
             break
         if state == "failure":
-            context.streams.note(f"Failure! Error encountered moving {shown}")
+            context.streams.print_stderr(f"Failure! Error encountered moving {shown}")
             return SERVER_ERROR
-        context.streams.line(f"Waiting for terminal status in migration of {shown}")
+        context.streams.print_line(f"Waiting for terminal status in migration of {shown}")
         time.sleep(MOVE_POLL_SECONDS)
-    context.streams.line(f"Success! Finished moving {shown}")
+    context.streams.print_line(f"Success! Finished moving {shown}")
     return OK

@@ -15,7 +15,7 @@ METADATA: Final = Flag("custom-metadata", "A key=value note. May be repeated.", 
 
 def _create_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0])
-    body = {"custom_metadata": context.flags.pairs("custom-metadata")}
+    body = {"custom_metadata": context.flags.get_pairs("custom-metadata")}
     reply = context.call("Error creating namespace", "PUT", f"sys/namespaces/{path}", body)
     secret = reply.envelope()
     if secret is None or secret.data is None:
@@ -25,8 +25,8 @@ def _create_namespace(context: Context) -> int:
 
 def _patch_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0])
-    notes: dict[str, str | None] = {**context.flags.pairs("custom-metadata")}
-    notes.update(dict.fromkeys(context.flags.many("remove-custom-metadata")))
+    notes: dict[str, str | None] = {**context.flags.get_pairs("custom-metadata")}
+    notes.update(dict.fromkeys(context.flags.get_list("remove-custom-metadata")))
     reply = context.call("Error patching namespace", "PATCH", f"sys/namespaces/{path}", {"custom_metadata": notes})
     return print_secret(context, reply.envelope())
 
@@ -34,19 +34,19 @@ def _patch_namespace(context: Context) -> int:
 def _delete_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0]) + "/"
     context.call("Error deleting namespace", "DELETE", f"sys/namespaces/{path}", not_found_ok=True)
-    context.streams.line(f"Success! Namespace deleted at: {path}")
+    context.streams.print_line(f"Success! Namespace deleted at: {path}")
     return OK
 
 
 def _list_namespaces(context: Context) -> int:
-    if context.format != "table" or context.flags.on("detailed"):
+    if context.format != "table" or context.flags.get_bool("detailed"):
         return print_listing(context, "sys/namespaces", {"list": "true"})
     reply = context.call("Error listing namespaces", "GET", "sys/namespaces", query={"list": "true"}, not_found_ok=True)
     keys = reply.data().get("keys")
     if not isinstance(keys, list) or not keys:
-        context.streams.note("No namespaces found")
+        context.streams.print_stderr("No namespaces found")
         return SERVER_ERROR
-    context.streams.line("\n".join(["Keys", "----", *(str(key) for key in keys)]))
+    context.streams.print_line("\n".join(["Keys", "----", *(str(key) for key in keys)]))
     return OK
 
 
@@ -63,7 +63,7 @@ def _lock_namespace(context: Context) -> int:
 
 
 def _unlock_namespace(context: Context) -> int:
-    key = context.flags.text("unlock-key")
+    key = context.flags.get_string("unlock-key")
     return _call_api_lock(context, "unlock", {"unlock_key": key} if key else {})
 
 

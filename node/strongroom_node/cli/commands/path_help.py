@@ -15,9 +15,9 @@ def _print_path_help(context: Context) -> int:
     reply = context.call("Error retrieving help", "GET", path, query={"help": "1"})
     body = reply.json()
     if context.format == "table":
-        context.streams.line(str(body.get("help") or "").strip())
+        context.streams.print_line(str(body.get("help") or "").strip())
     else:
-        context.streams.line(encode_json(sort_keys(body.get("openapi"))).decode())
+        context.streams.print_line(encode_json(sort_keys(body.get("openapi"))).decode())
     return OK
 
 

@@ -8,7 +8,7 @@ from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.output import print_secret, print_value
-from strongroom_node.cli.table import table
+from strongroom_node.cli.table import format_table
 
 _CSR_ONLY: Final = ("key_type", "key_bits", "key_name", "key_ref", "add_basic_constraints")
 _SIGNED_ONLY: Final = ("ttl", "not_after", "max_path_length", "permitted_dns_domains", "use_pss")
@@ -71,8 +71,10 @@ def _verify_sign(context: Context) -> int:
     found = _compare_issuers(_read_issuer(context, parent), _read_issuer(context, child))
     if context.format != "table":
         return print_value(context, found)
-    context.streams.line(f"issuer:{parent}\nissued:{child}\n")
-    context.streams.line(table(("field", "value"), [(name, str(value).lower()) for name, value in found.items()]))
+    context.streams.print_line(f"issuer:{parent}\nissued:{child}\n")
+    context.streams.print_line(
+        format_table(("field", "value"), [(name, str(value).lower()) for name, value in found.items()])
+    )
     return OK
 
 
@@ -84,14 +86,14 @@ def _list_intermediates(context: Context) -> int:
         for path in [place] if "/issuer/" in place else _list_issuers(context, place):
             child = _read_issuer(context, path)
             compared = _compare_issuers(parent, child)
-            name = child.get("issuer_name") if context.flags.on("use_names") else ""
+            name = child.get("issuer_name") if context.flags.get_bool("use_names") else ""
             found[f"{path.partition('/issuer/')[0]}/issuer/{name}" if name else path] = all(
-                compared[criterion] for flag, criterion in _CRITERIA if context.flags.on(flag.name)
+                compared[criterion] for flag, criterion in _CRITERIA if context.flags.get_bool(flag.name)
             )
     if context.format != "table":
         return print_value(context, found)
     rows = [(path, str(is_match).lower()) for path, is_match in sorted(found.items())]
-    context.streams.line(table(("intermediate", "match?"), rows))
+    context.streams.print_line(format_table(("intermediate", "match?"), rows))
     return OK
 
 
@@ -189,7 +191,7 @@ def _create_intermediate(context: Context, parent: str, mount: str, data: dict[s
     """Generate a key and CSR in one mount, have an issuer in another mount sign it, and import the certificate."""
     if not data:
         raise UsageFailed("Name the new issuer: common_name=...")
-    key_source = context.flags.text("type") if context.flags.has("type") else "internal"
+    key_source = context.flags.get_string("type") if context.flags.is_declared("type") else "internal"
     if key_source not in _KEY_SOURCES:
         raise UsageFailed(f"Invalid -type: {key_source} (use {', '.join(_KEY_SOURCES)})")
     child, above = mount.strip("/"), parent.strip("/").removesuffix("/json")
@@ -205,7 +207,7 @@ def _create_intermediate(context: Context, parent: str, mount: str, data: dict[s
     names = mapping if isinstance(mapping, dict) else {}
     imported = brought.get("imported_issuers") or ()  # an existing key may have older issuers too
     issuer = next((name for name in (*imported, *names) if names.get(name) == made["key_id"]), "")
-    if name := context.flags.text("issuer_name"):
+    if name := context.flags.get_string("issuer_name"):
         context.call("Error naming the issuer", "PUT", f"{child}/issuer/{issuer}", {"issuer_name": name})
     return print_secret(context, context.call("", "GET", f"{child}/issuer/{issuer}").envelope())
 

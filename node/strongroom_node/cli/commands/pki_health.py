@@ -10,7 +10,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import fitted
+from strongroom_node.cli.table import fit_table
 
 Status = Literal["ok", "informational", "warning", "critical", "insufficient_permissions"]
 CODES: Final[dict[str, int]] = {
@@ -36,7 +36,7 @@ _WIDTH: Final = 120
 _HEADERS: Final = ("link", "location", "replay-nonce")
 
 
-class Finding(NamedTuple):
+class HealthFinding(NamedTuple):
     """One result of a check: its severity, the endpoint concerned, and what to do."""
 
     status: Status
@@ -44,7 +44,7 @@ class Finding(NamedTuple):
     message: str
 
 
-class Mount:
+class PKIMount:
     """The PKI mount being checked. Each request is sent only when a check needs it."""
 
     def __init__(self, context: Context, path: str, now: datetime, config: HealthConfig) -> None:
@@ -57,24 +57,26 @@ class Mount:
         place = path.removeprefix("/") if path.startswith("/") else f"{self.path}/{path}"
         return self._context.call("", "GET", place, query=query, not_found_ok=True).data()
 
-    def names(self, path: str) -> list[str]:
+    def list_keys(self, path: str) -> list[str]:
         """List the keys at a path."""
         return [str(name) for name in self.read(path, is_list=True).get("keys") or []]
 
 
-def _check_expiry(mount: Mount, path: str, what: str, ends: datetime, limits: dict[Status, timedelta]) -> Finding:
+def _check_expiry(
+    mount: PKIMount, path: str, what: str, ends: datetime, limits: dict[Status, timedelta]
+) -> HealthFinding:
     """Return the finding for an expiry time: the first status whose limit exceeds the remaining time, or ok."""
     left, day = ends - mount.now, f"{ends:%Y-%m-%d}"
     for status, limit in limits.items():
         if left < limit:
-            return Finding(status, path, f"{what} ends on {day}: replace it in time")
-    return Finding("ok", path, f"{what} is good until {day}")
+            return HealthFinding(status, path, f"{what} ends on {day}: replace it in time")
+    return HealthFinding("ok", path, f"{what} is good until {day}")
 
 
-def _check_ca_validity(mount: Mount) -> Iterator[Finding]:
+def _check_ca_validity(mount: PKIMount) -> Iterator[HealthFinding]:
     from cryptography import x509
 
-    for name in mount.names("issuers"):
+    for name in mount.list_keys("issuers"):
         text = str(mount.read(f"issuer/{name}/json").get("certificate", ""))
         certificate = x509.load_pem_x509_certificate(text.encode())
         kind = "root" if certificate.issuer == certificate.subject else "intermediate"
@@ -84,10 +86,10 @@ def _check_ca_validity(mount: Mount) -> Iterator[Finding]:
         )
 
 
-def _check_crl_validity(mount: Mount) -> Iterator[Finding]:
+def _check_crl_validity(mount: PKIMount) -> Iterator[HealthFinding]:
     from cryptography import x509
 
-    for name in mount.names("issuers"):
+    for name in mount.list_keys("issuers"):
         text = str(mount.read(f"issuer/{name}/crl").get("crl", ""))
         if text:
             found = x509.load_pem_x509_crl(text.encode())
@@ -98,15 +100,17 @@ def _check_crl_validity(mount: Mount) -> Iterator[Finding]:
             yield _check_expiry(mount, path, "The revocation list", ends, {"critical": limit})
 
 
-def _check_roles(mount: Mount) -> Iterator[Finding]:
+def _check_roles(mount: PKIMount) -> Iterator[HealthFinding]:
     is_enabled = mount.config.is_enabled
-    for name in mount.names("roles"):
+    for name in mount.list_keys("roles"):
         role, path = mount.read(f"roles/{name}"), f"/{mount.path}/roles/{name}"
         has_wildcards = role.get("allow_glob_domains") and role.get("allow_wildcard_certificates")
         if role.get("allow_any_name") and is_enabled("role_allows"):
-            yield Finding("warning", path, "The role allows every name: set allowed_domains instead of allow_any_name")
+            yield HealthFinding(
+                "warning", path, "The role allows every name: set allowed_domains instead of allow_any_name"
+            )
         elif has_wildcards and is_enabled("role_allows_glob_wildcards"):
-            yield Finding(
+            yield HealthFinding(
                 "warning", path, "The role allows patterns and wildcards: set allow_wildcard_certificates=false"
             )
         if (
@@ -114,34 +118,38 @@ def _check_roles(mount: Mount) -> Iterator[Finding]:
             and is_enabled("role_allows_localhost")
             and not (role.get("allow_any_name") and is_enabled("role_allows"))
         ):
-            yield Finding(
+            yield HealthFinding(
                 "informational", path, "The role allows localhost: set allow_localhost=false if nobody needs it"
             )
 
 
-def _check_auto_tidy(mount: Mount) -> Iterator[Finding]:
+def _check_auto_tidy(mount: PKIMount) -> Iterator[HealthFinding]:
     path = f"/{mount.path}/config/auto-tidy"
     if mount.read("config/auto-tidy").get("enabled"):
-        yield Finding("ok", path, "What has ended is removed by itself")
+        yield HealthFinding("ok", path, "What has ended is removed by itself")
     else:
-        yield Finding("informational", path, "Nothing that has ended is removed: set enabled=true tidy_cert_store=true")
+        yield HealthFinding(
+            "informational", path, "Nothing that has ended is removed: set enabled=true tidy_cert_store=true"
+        )
 
 
-def _check_certificate_count(mount: Mount) -> Iterator[Finding]:
-    number = len(mount.names("certs"))
+def _check_certificate_count(mount: PKIMount) -> Iterator[HealthFinding]:
+    number = len(mount.list_keys("certs"))
     for status in _SEVERITIES[:2]:
         if number >= mount.config.get_number("too_many_certs", f"count_{status}"):
-            yield Finding(status, f"/{mount.path}/certs", f"There are {number} certificates or more: remove old ones")
+            yield HealthFinding(
+                status, f"/{mount.path}/certs", f"There are {number} certificates or more: remove old ones"
+            )
             return
-    yield Finding("ok", f"/{mount.path}/certs", f"There are {number} certificates")
+    yield HealthFinding("ok", f"/{mount.path}/certs", f"There are {number} certificates")
 
 
-def _check_acme(mount: Mount) -> Iterator[Finding]:
+def _check_acme(mount: PKIMount) -> Iterator[HealthFinding]:
     path = f"/{mount.path}/config/acme"
     if not mount.read("config/acme").get("enabled"):
         if mount.config.is_enabled("enable_acme_issuance"):
             message = "ACME is off: with it web servers renew their certificates by themselves"
-            yield Finding("informational", path, message)
+            yield HealthFinding("informational", path, message)
         return
     if not mount.config.is_enabled("allow_acme_headers"):
         return
@@ -149,12 +157,14 @@ def _check_acme(mount: Mount) -> Iterator[Finding]:
         str(name).lower() for name in mount.read(f"/sys/mounts/{mount.path}/tune").get("allowed_response_headers") or []
     ]
     if missing := [name for name in _HEADERS if name not in sent]:
-        yield Finding("critical", path, f"The mount does not send {', '.join(missing)}, which ACME needs: tune it")
+        yield HealthFinding(
+            "critical", path, f"The mount does not send {', '.join(missing)}, which ACME needs: tune it"
+        )
     else:
-        yield Finding("ok", path, "ACME works")
+        yield HealthFinding("ok", path, "ACME works")
 
 
-CHECKS: Final[dict[str, Callable[[Mount], Iterator[Finding]]]] = {
+CHECKS: Final[dict[str, Callable[[PKIMount], Iterator[HealthFinding]]]] = {
     "ca_validity_period": _check_ca_validity,
     "crl_validity_period": _check_crl_validity,
     "role_allows": _check_roles,
@@ -164,7 +174,7 @@ CHECKS: Final[dict[str, Callable[[Mount], Iterator[Finding]]]] = {
 }
 
 
-def findings(mount: Mount) -> dict[str, list[Finding]]:
+def run_checks(mount: PKIMount) -> dict[str, list[HealthFinding]]:
     """Run the enabled checks."""
     found = {}
     for name, check in CHECKS.items():
@@ -177,31 +187,37 @@ def findings(mount: Mount) -> dict[str, list[Finding]]:
             if error.status != 403:
                 raise
             found[name] = [
-                Finding("insufficient_permissions", f"/{mount.path}", "The token may not read what this needs")
+                HealthFinding("insufficient_permissions", f"/{mount.path}", "The token may not read what this needs")
             ]
     return found
 
 
 def _run_health_check(context: Context) -> int:
-    if context.flags.on("list"):
+    if context.flags.get_bool("list"):
         for name in CHECKS:
-            context.streams.line(name)
+            context.streams.print_line(name)
         return OK
     flags = context.flags
-    indicator = flags.text("return-indicator")
+    indicator = flags.get_string("return-indicator")
     if indicator not in RETURN_INDICATORS:
         raise UsageFailed(
             f"Invalid flag -return-indicator={indicator}; known options are {', '.join(RETURN_INDICATORS)}"
         )
-    config = load_health_config(flags.text("health-config"), is_default_disabled=flags.on("default-disabled"))
+    config = load_health_config(
+        flags.get_string("health-config"), is_default_disabled=flags.get_bool("default-disabled")
+    )
     if ignored := config.list_ignored():
-        context.streams.note(f"WARNING! These parameters of -health-config have no effect: {', '.join(ignored)}")
-    found = findings(Mount(context, context.arguments[0] if context.arguments else "pki", datetime.now(UTC), config))
+        context.streams.print_stderr(
+            f"WARNING! These parameters of -health-config have no effect: {', '.join(ignored)}"
+        )
+    found = run_checks(
+        PKIMount(context, context.arguments[0] if context.arguments else "pki", datetime.now(UTC), config)
+    )
     if context.format != "table":
         print_value(context, {name: [each._asdict() for each in results] for name, results in found.items()})
     else:
         rows = [(name, *each) for name, results in found.items() for each in results]
-        context.streams.line(fitted(("check", "status", "endpoint", "message"), rows, _WIDTH))
+        context.streams.print_line(fit_table(("check", "status", "endpoint", "message"), rows, _WIDTH))
     code = max((CODES[each.status] for results in found.values() for each in results), default=OK)
     return code if code >= RETURN_INDICATORS[indicator] else OK
 

@@ -7,8 +7,8 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
-from strongroom_node.cli.go_format import plain
-from strongroom_node.cli.output import print_map, print_map_field, print_reply_warnings, print_value
+from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.output import print_map, print_map_field, print_response_warnings, print_value
 
 DETAIL_KEYS: Final = ("type", "name", "version", "builtin", "deprecation_status")
 INFO_KEYS: Final = ("args", "builtin", "command", "deprecation_status", "name", "sha256", "version")
@@ -32,9 +32,9 @@ def _list_plugins(context: Context) -> int:
         return print_value(context, names | {"details": [order_keys(item, DETAIL_KEYS) for item in details]})
     details.sort(key=lambda item: (str(item.get("type")), str(item.get("name"))))
     if not details:
-        context.streams.note("No plugins found")
+        context.streams.print_stderr("No plugins found")
         return SERVER_ERROR
-    if context.flags.on("detailed"):
+    if context.flags.get_bool("detailed"):
         keys, header = (
             ["name", "type", "version", "deprecation_status"],
             ["Name", "Type", "Version", "Deprecation Status"],
@@ -43,58 +43,58 @@ def _list_plugins(context: Context) -> int:
         keys, header = ["name", "version"], ["Name", "Version"]
     else:
         keys, header = ["name", "type", "version"], ["Name", "Type", "Version"]
-    context.streams.table(header, [[plain(item.get(key) or "") for key in keys] for item in details])
+    context.streams.print_table(header, [[format_go_value(item.get(key) or "") for key in keys] for item in details])
     return OK
 
 
 def _show_plugin(context: Context) -> int:
     kind, name = _parse_plugin_type(context), context.arguments[1].strip()
     query: dict[str, str | list[str]] = {}
-    if context.flags.text("version"):
-        query["version"] = context.flags.text("version")
+    if context.flags.get_string("version"):
+        query["version"] = context.flags.get_string("version")
     path = f"sys/plugins/catalog/{kind}/{name}"
     data = context.call(f"Error reading plugin named {name}", "GET", path, query=query).data()
     data = {key: [] if key == "args" and data[key] is None else data[key] for key in INFO_KEYS if key in data}
-    return print_map_field(context, data) if context.flags.text("field") else print_map(context, data)
+    return print_map_field(context, data) if context.flags.get_string("field") else print_map(context, data)
 
 
 def _register_plugin(context: Context) -> int:
     flags, kind, name = context.flags, _parse_plugin_type(context), context.arguments[1].strip()
     body: dict[str, Any] = {
         "type": TYPES[kind],
-        "command": flags.text("command") or name,
-        "sha256": flags.text("sha256"),
+        "command": flags.get_string("command") or name,
+        "sha256": flags.get_string("sha256"),
     }
     for flag, key in (("args", "args"), ("env", "env")):
-        if flags.many(flag):
-            body[key] = flags.many(flag)
-    body |= {name: flags.text(name) for name in ("version", "oci_image", "runtime") if flags.text(name)}
-    if flags.on("download"):
+        if flags.get_list(flag):
+            body[key] = flags.get_list(flag)
+    body |= {name: flags.get_string(name) for name in ("version", "oci_image", "runtime") if flags.get_string(name)}
+    if flags.get_bool("download"):
         body["download"] = True
     context.call(f"Error registering plugin {name}", "PUT", f"sys/plugins/catalog/{kind}/{name}", body)
-    context.streams.line(f"Success! Registered plugin: {name}")
+    context.streams.print_line(f"Success! Registered plugin: {name}")
     return OK
 
 
 def _deregister_plugin(context: Context) -> int:
     kind, name = _parse_plugin_type(context), context.arguments[1].strip()
-    query: dict[str, str | list[str]] = {"version": context.flags.text("version")}
+    query: dict[str, str | list[str]] = {"version": context.flags.get_string("version")}
     path = f"sys/plugins/catalog/{kind}/{name}"
     context.call(f"Error deregistering plugin named {name}", "DELETE", path, query=query)
-    context.streams.line(f"Success! Deregistered plugin (if it was registered): {name}")
+    context.streams.print_line(f"Success! Deregistered plugin (if it was registered): {name}")
     return OK
 
 
 def _reload_plugins(context: Context) -> int:
     flags = context.flags
-    plugin, mounts, scope = flags.text("plugin"), flags.many("mounts"), flags.text("scope")
+    plugin, mounts, scope = flags.get_string("plugin"), flags.get_list("mounts"), flags.get_string("scope")
     if not plugin and not mounts:
         raise UsageFailed(f"Not enough arguments (expected 1, got {len(context.arguments)})")
     if plugin and mounts:
         raise UsageFailed("Only one of -plugin and -mounts may be given")
     if scope not in {"", "global"}:
         raise UsageFailed(f"Invalid reload scope: {scope}")
-    kind = flags.text("type")
+    kind = flags.get_string("type")
     if kind and mounts:
         raise UsageFailed("Cannot specify -type with -mounts")
     if kind and kind not in TYPES:
@@ -102,13 +102,13 @@ def _reload_plugins(context: Context) -> int:
     path = f"sys/plugins/reload/{kind}/{plugin}" if kind else "sys/plugins/reload/backend"
     body: Body = {"scope": scope} if kind else {"plugin": plugin, "mounts": mounts or None, "scope": scope}
     reply = context.call("Error reloading plugin/mounts", "PUT", path, body)
-    print_reply_warnings(context, reply)
-    thing = f"plugin: {plugin}" if plugin else f"mounts: {plain(mounts)}"
+    print_response_warnings(context, reply)
+    thing = f"plugin: {plugin}" if plugin else f"mounts: {format_go_value(mounts)}"
     reload_id = reply.data().get("reload_id")
     if scope and reload_id:
-        context.streams.line(f"Success! Reloading {thing}, reload_id: {reload_id}")
+        context.streams.print_line(f"Success! Reloading {thing}, reload_id: {reload_id}")
     else:
-        context.streams.line(f"Success! Reloaded {thing}")
+        context.streams.print_line(f"Success! Reloaded {thing}")
     return OK
 
 
@@ -119,9 +119,9 @@ def _show_reload_status(context: Context) -> int:
     results = data.get("results")
     rows = []
     for name, result in sorted((results if isinstance(results, dict) else {}).items()):
-        error = plain(result.get("error") or "")
-        rows.append([plain(result.get("timestamp", "")), name, plain(not error), error])
-    context.streams.table(("Time", "Participant", "Success", "Message"), rows)
+        error = format_go_value(result.get("error") or "")
+        rows.append([format_go_value(result.get("timestamp", "")), name, format_go_value(not error), error])
+    context.streams.print_table(("Time", "Participant", "Success", "Message"), rows)
     return OK
 
 

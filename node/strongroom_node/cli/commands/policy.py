@@ -6,10 +6,10 @@ from strongroom_client.decoding import decode_document
 from strongroom_client.files import write_atomically
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.engines import CAPABILITIES, misplaced_paths, visible_engines
+from strongroom_node.cli.engines import CAPABILITIES, find_misplaced_policy_paths, list_visible_engines
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT
-from strongroom_node.cli.go_format import wrap
+from strongroom_node.cli.go_format import wrap_text
 from strongroom_node.cli.output import print_value, print_warnings
 from strongroom_node.cli.streams import read_file
 
@@ -19,7 +19,7 @@ def _normalize_name(context: Context) -> str:
     given = context.arguments[0]
     name = given.lower()
     if name != given:
-        context.streams.note(f'Policy name was converted from "{given}" to "{name}"')
+        context.streams.print_stderr(f'Policy name was converted from "{given}" to "{name}"')
     return name
 
 
@@ -34,14 +34,14 @@ def _read_policy(context: Context) -> int:
     rules = str(data.get("policy") or data.get("rules") or "")
     if context.format != "table":
         return print_value(context, {"policy": rules})
-    context.streams.line(rules.strip())
+    context.streams.print_line(rules.strip())
     return OK
 
 
 def _write_policy(context: Context) -> int:
     path = context.arguments[1]
     if path == "-":
-        rules = context.streams.read_all()
+        rules = context.streams.read_text()
     else:
         try:
             rules = decode_document(read_file(path), path)
@@ -49,7 +49,7 @@ def _write_policy(context: Context) -> int:
             raise CommandFailed(f"Error opening policy file: {error}") from error
     name = _normalize_name(context)
     doing = f"Error uploading policy {name}"
-    misplaced = list(misplaced_paths(rules, visible_engines(context, doing)))
+    misplaced = list(find_misplaced_policy_paths(rules, list_visible_engines(context, doing)))
     try:
         secret = context.call(doing, "PUT", f"sys/policies/acl/{name}", {"policy": rules}).envelope()
     except CommandFailed as error:
@@ -58,8 +58,8 @@ def _write_policy(context: Context) -> int:
         raise
     print_warnings(context, secret.warnings if secret is not None else None)
     for reason in misplaced:
-        context.streams.note(wrap(f"WARNING! {reason}", 0))
-    context.streams.line(f"Success! Uploaded policy: {name}")
+        context.streams.print_stderr(wrap_text(f"WARNING! {reason}", 0))
+    context.streams.print_line(f"Success! Uploaded policy: {name}")
     return OK
 
 
@@ -71,14 +71,14 @@ def _list_policies(context: Context) -> int:
     if context.format != "table":
         return print_value(context, names)
     for name in names:
-        context.streams.line(name)
+        context.streams.print_line(name)
     return OK
 
 
 def _delete_policy(context: Context) -> int:
     name = _normalize_name(context)
     context.call(f"Error deleting {name}", "DELETE", f"sys/policies/acl/{name}")
-    context.streams.line(f"Success! Deleted policy: {name}")
+    context.streams.print_line(f"Success! Deleted policy: {name}")
     return OK
 
 
@@ -98,7 +98,7 @@ def _format_policy(context: Context) -> int:
         write_atomically(os.path.realpath(path), formatted.encode(), os.stat(path).st_mode & 0o777)  # noqa: PTH116
     except OSError as error:
         raise UsageFailed(f"Error writing {path}: {(error.strerror or '').lower()}") from error
-    context.streams.line(f"Success! Formatted policy: {path}")
+    context.streams.print_line(f"Success! Formatted policy: {path}")
     return OK
 
 

@@ -12,7 +12,7 @@ from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.streams import read_file
-from strongroom_node.cli.table import escape_controls, table
+from strongroom_node.cli.table import escape_controls, format_table
 
 DENIED: Final = 3
 """The exit code for a denied request; 1 and 2 mean that the command itself failed."""
@@ -34,35 +34,37 @@ def _build_body(context: Context) -> dict[str, Any]:
     body: dict[str, Any] = {"operation": operation, "path": path}
     if pairs:
         body["parameters"] = parse_data(pairs, context.streams)
-    if flags.given("request-wrap-ttl"):
-        body["wrap_ttl"] = flags.number("request-wrap-ttl") // SECOND
+    if flags.is_provided("request-wrap-ttl"):
+        body["wrap_ttl"] = flags.get_int("request-wrap-ttl") // SECOND
     for name in ("accessor", "entity-id", "remote-address"):
-        if flags.given(name):
-            body[name.replace("-", "_")] = flags.text(name)
-    if flags.given("token-file"):
-        body["token"] = _read_text(context, flags.text("token-file")).strip()
-    if flags.given("policy"):
-        body["policies"] = flags.many("policy")
-    if flags.given("proposed"):
-        body["proposed_policies"] = {name: _read_text(context, file) for name, file in flags.pairs("proposed").items()}
+        if flags.is_provided(name):
+            body[name.replace("-", "_")] = flags.get_string(name)
+    if flags.is_provided("token-file"):
+        body["token"] = _read_text(context, flags.get_string("token-file")).strip()
+    if flags.is_provided("policy"):
+        body["policies"] = flags.get_list("policy")
+    if flags.is_provided("proposed"):
+        body["proposed_policies"] = {
+            name: _read_text(context, file) for name, file in flags.get_pairs("proposed").items()
+        }
     return body
 
 
 def _read_text(context: Context, path: str) -> str:
     try:
-        return context.streams.read_all() if path == "-" else decode_document(read_file(path), path)
+        return context.streams.read_text() if path == "-" else decode_document(read_file(path), path)
     except ValueError as error:
         raise CommandFailed(f"Error reading {path}: {error}", 1) from error
 
 
 def _print_explanation(context: Context, data: dict[str, Any]) -> None:
-    line = context.streams.line
+    line = context.streams.print_line
     line(escape_controls(data["summary"]))
     rows = [_format_rule(rule, "decides") for rule in data["rules"]]
     rows += [_format_rule(rule, "overridden") for rule in data["overridden_rules"]]
     rows += [_format_rule(rule, _SKIP_REASONS.get(rule["reason"], rule["reason"])) for rule in data["skipped_rules"]]
     if rows:
-        line("\n" + table(("Policy", "Line", "Path", "Capabilities", "Effect"), rows))
+        line("\n" + format_table(("Policy", "Line", "Path", "Capabilities", "Effect"), rows))
     elif data["reason"] == "no_rule":
         line(escape_controls(f"Policies: {', '.join(data['policies']) or 'none'}"))
     if data["overridden_rules"] and not data["allowed"]:

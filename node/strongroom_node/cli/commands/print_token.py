@@ -8,7 +8,7 @@ from strongroom_node.cli.errors import OK
 
 
 def _print_token(context: Context) -> int:
-    context.streams.line(context.token())
+    context.streams.print_line(context.resolve_token())
     return OK
 
 

@@ -7,10 +7,10 @@ from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import plain, wrap
+from strongroom_node.cli.go_format import format_go_value, wrap_text
 from strongroom_node.cli.output import print_secret, print_value
 from strongroom_node.cli.streams import read_file
-from strongroom_node.cli.table import table
+from strongroom_node.cli.table import format_table
 
 PEM: Final = "-----BEGIN"
 CONFIGURATION: Final = "sys/storage/raft/configuration"
@@ -31,7 +31,7 @@ def _read_pem_flag(context: Context, flag: str) -> str:
 
     Raises UsageFailed without quoting the value, which may be a private key.
     """
-    value = context.flags.text(flag)
+    value = context.flags.get_string(flag)
     if value.startswith("@"):
         try:
             value = decode_document(read_file(value[1:]), value[1:])
@@ -48,14 +48,14 @@ def _join_cluster(context: Context) -> int:
     is_auto = address.startswith("provider=")
     body = {
         "auto_join": address if is_auto else "",
-        "auto_join_scheme": flags.text("auto-join-scheme") if is_auto else "",
-        "auto_join_port": flags.number("auto-join-port") if is_auto else 0,
+        "auto_join_scheme": flags.get_string("auto-join-scheme") if is_auto else "",
+        "auto_join_port": flags.get_int("auto-join-port") if is_auto else 0,
         "leader_api_addr": "" if is_auto else address,
         "leader_ca_cert": _read_pem_flag(context, "leader-ca-cert"),
         "leader_client_cert": _read_pem_flag(context, "leader-client-cert"),
         "leader_client_key": _read_pem_flag(context, "leader-client-key"),
-        "retry": flags.on("retry"),
-        "non_voter": flags.on("non-voter"),
+        "retry": flags.get_bool("retry"),
+        "non_voter": flags.get_bool("non-voter"),
     }
     try:
         reply = context.call("Error joining the node to the Raft cluster", "POST", "sys/storage/raft/join", body)
@@ -64,13 +64,15 @@ def _join_cluster(context: Context) -> int:
             raise
         has_authority = bool(body["leader_ca_cert"]) and "self-signed" in str(error)
         reason = CLUSTER_PORT if has_authority or address.rstrip("/").endswith(":8201") else NOT_TRUSTED
-        raise CommandFailed(f"{error}\n\n{wrap(reason, 0)}") from error
+        raise CommandFailed(f"{error}\n\n{wrap_text(reason, 0)}") from error
     if warning := reply.headers.get("X-Strongroom-Warning"):
-        context.streams.note(wrap(warning, 0))
+        context.streams.print_stderr(wrap_text(warning, 0))
     joined = reply.data()
     if context.format != "table":
         return print_value(context, joined)
-    context.streams.line(table(("Key", "Value"), [("Joined", plain(bool(joined.get("joined"))))]))
+    context.streams.print_line(
+        format_table(("Key", "Value"), [("Joined", format_go_value(bool(joined.get("joined"))))])
+    )
     return OK
 
 
@@ -83,22 +85,22 @@ def _list_peers(context: Context) -> int:
             raise
         config = None
     if not isinstance(config, dict):
-        context.streams.note("No raft cluster configuration found")
+        context.streams.print_stderr("No raft cluster configuration found")
         return SERVER_ERROR
     if context.format != "table":
         return print_secret(context, reply.envelope())
     servers = config.get("servers")
     rows = [
         [
-            plain(server.get("node_id", "")),
-            plain(server.get("address", "")),
+            format_go_value(server.get("node_id", "")),
+            format_go_value(server.get("address", "")),
             "leader" if server.get("leader") else "follower",
-            plain(bool(server.get("voter"))),
+            format_go_value(bool(server.get("voter"))),
         ]
         for server in (servers if isinstance(servers, list) else [])
         if isinstance(server, dict)
     ]
-    context.streams.table(("Node", "Address", "State", "Voter"), rows)
+    context.streams.print_table(("Node", "Address", "State", "Voter"), rows)
     return OK
 
 
@@ -112,23 +114,23 @@ def _remove_peer(context: Context) -> int:
     body = {"server_id": _require_server_id(context)}
     reply = context.call("Error removing the peer from raft cluster", "PUT", "sys/storage/raft/remove-peer", body)
     if warning := reply.headers.get("X-Strongroom-Warning"):
-        context.streams.note(warning)
+        context.streams.print_stderr(warning)
     else:
-        context.streams.line("Peer removed successfully!")
+        context.streams.print_line("Peer removed successfully!")
     return OK
 
 
 def _promote_peer(context: Context) -> int:
     body = {"server_id": _require_server_id(context)}
     context.call("Error promoting the server", "PUT", "sys/storage/raft/promote", body)
-    context.streams.line("Server promoted successfully!")
+    context.streams.print_line("Server promoted successfully!")
     return OK
 
 
 def _demote_peer(context: Context) -> int:
     body = {"server_id": _require_server_id(context)}
     context.call("Error demoting the server", "PUT", "sys/storage/raft/demote", body)
-    context.streams.line("Server demoted successfully!")
+    context.streams.print_line("Server demoted successfully!")
     return OK
 
 

@@ -8,10 +8,10 @@ from strongroom_node.cli.commands.pgp_keys import read_keys
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import plain, wrap
+from strongroom_node.cli.go_format import format_go_value, wrap_text
 from strongroom_node.cli.output import print_once, print_secret, print_value
 from strongroom_node.cli.streams import NotTerminal
-from strongroom_node.cli.table import key_value
+from strongroom_node.cli.table import format_key_value_table
 
 _COMMON: Final = "Common Options"
 _BACKUP: Final = "Backup Options"
@@ -58,12 +58,12 @@ the value, pass "-" as the argument to read from stdin. The raw error was:  {err
 
 def _parse_target(context: Context) -> str:
     """Return the kind of keys that `-target` selects: "unseal", or "recovery" with auto-unseal. Raises UsageFailed."""
-    target = context.flags.text("target").strip().lower()
+    target = context.flags.get_string("target").strip().lower()
     if target in {"barrier", ""}:
         return "unseal"
     if target in {"recovery", "hsm"}:
         return "recovery"
-    raise UsageFailed(f"Unknown target: {context.flags.text('target')}")
+    raise UsageFailed(f"Unknown target: {context.flags.get_string('target')}")
 
 
 def _select_base_path(context: Context) -> str:
@@ -73,82 +73,82 @@ def _select_base_path(context: Context) -> str:
 def _run_rekey(context: Context) -> int:
     flags = context.flags
     base = _select_base_path(context)
-    step = "verify" if flags.on("verify") else "init"
+    step = "verify" if flags.get_bool("verify") else "init"
     backup = "recovery-key-backup" if _parse_target(context) == "recovery" else "backup"
-    if flags.on("backup-delete"):
+    if flags.get_bool("backup-delete"):
         context.call("Error deleting backed up keys", "DELETE", f"sys/rekey/{backup}")
-        context.streams.line("Success! Deleted backed up keys (if they existed)")
+        context.streams.print_line("Success! Deleted backed up keys (if they existed)")
         return OK
-    if flags.on("backup-retrieve"):
+    if flags.get_bool("backup-retrieve"):
         reply = context.call("Error retrieving rekey backed up keys", "GET", f"sys/rekey/{backup}")
         return print_secret(context, reply.envelope())
-    if flags.on("cancel"):
+    if flags.get_bool("cancel"):
         context.call("Error canceling rekey", "DELETE", f"{base}/{step}")
-        context.streams.line("Success! Canceled rekeying (if it was started)")
+        context.streams.print_line("Success! Canceled rekeying (if it was started)")
         return OK
-    if flags.on("init"):
+    if flags.get_bool("init"):
         return _start_rekey(context, base)
-    if flags.on("status"):
+    if flags.get_bool("status"):
         return _print_status(context, context.call("Error reading rekey status", "GET", f"{base}/{step}").data())
     return _submit_share(context, base)
 
 
 def _start_rekey(context: Context, base: str) -> int:
     flags = context.flags
-    keys = read_keys("pgp-keys", flags.many("pgp-keys"))
+    keys = read_keys("pgp-keys", flags.get_list("pgp-keys"))
     body: Body = {
-        "secret_shares": flags.number("key-shares"),
-        "secret_threshold": flags.number("key-threshold"),
+        "secret_shares": flags.get_int("key-shares"),
+        "secret_threshold": flags.get_int("key-threshold"),
         "pgp_keys": keys or None,
-        "backup": flags.on("backup"),
-        "require_verification": flags.on("verify"),
+        "backup": flags.get_bool("backup"),
+        "require_verification": flags.get_bool("verify"),
     }
     status = context.call("Error initializing rekey", "PUT", f"{base}/init", body).data()
-    if _parse_target(context) == "unseal" and status.get("n") == 1 != flags.number("key-shares"):
-        context.streams.note(wrap(NO_SHARES, 0) + "\n")
+    if _parse_target(context) == "unseal" and status.get("n") == 1 != flags.get_int("key-shares"):
+        context.streams.print_stderr(wrap_text(NO_SHARES, 0) + "\n")
     elif context.format == "table" and not keys:
-        context.streams.note(wrap(NOT_PROTECTED, 0) + "\n")
-    elif context.format == "table" and not flags.on("backup"):
-        context.streams.note(wrap(NOT_BACKED_UP, 0) + "\n")
+        context.streams.print_stderr(wrap_text(NOT_PROTECTED, 0) + "\n")
+    elif context.format == "table" and not flags.get_bool("backup"):
+        context.streams.print_stderr(wrap_text(NOT_BACKED_UP, 0) + "\n")
     return _print_status(context, status)
 
 
 def _submit_share(context: Context, base: str) -> int:
-    is_verification = context.flags.on("verify")
+    is_verification = context.flags.get_bool("verify")
     step, verb = ("verify", "verify") if is_verification else ("init", "update")
     status = context.call("Error getting rekey status", "GET", f"{base}/{step}").data()
     is_started = bool(status.get("started")) or bool(is_verification and status.get("nonce"))
     if not is_started:
         raise UsageFailed(
-            wrap(
+            wrap_text(
                 f'No rekey is in progress. Start a rekey process by running "{context.program} operator rekey -init".',
                 0,
             ),
         )
-    nonce, key = _read_nonce_and_key(context, plain(status.get("nonce", "")))
+    nonce, key = _read_nonce_and_key(context, format_go_value(status.get("nonce", "")))
     answer = context.call("Error posting unseal key", "PUT", f"{base}/{verb}", {"key": key, "nonce": nonce}).data()
     if not answer.get("complete"):
         current = context.call("Error getting rekey status", "GET", f"{base}/{step}").data()
         return _print_status(context, current)
     if is_verification:
-        context.streams.line("Success! Rekey verification completed; the new keys are now active.")
+        context.streams.print_line("Success! Rekey verification completed; the new keys are now active.")
         return OK
     return print_once(context, lambda shown: _print_keys(shown, status, answer))
 
 
 def _read_nonce_and_key(context: Context, current: str) -> tuple[str, str]:
     """Return the nonce and the key share. A share passed as an argument requires an explicit `-nonce`."""
-    nonce = context.flags.text("nonce")
+    nonce = context.flags.get_string("nonce")
     if context.arguments:
-        key = context.streams.text_of(context.arguments[0].strip())
+        key = context.streams.resolve_argument(context.arguments[0].strip())
         if not nonce:
             raise UsageFailed("Missing nonce value: specify it via the -nonce flag")
         return nonce, key
-    if context.flags.on("non-interactive"):
+    if context.flags.get_bool("non-interactive"):
         raise UsageFailed("Refusing to read from stdin with -non-interactive specified; specify the key as an argument")
-    context.streams.note(f"Rekey operation nonce: {current}")
+    context.streams.print_stderr(f"Rekey operation nonce: {current}")
     try:
-        return nonce or current, context.streams.ask_hidden("Unseal Key (will be hidden): ").strip()
+        return nonce or current, context.streams.prompt_hidden("Unseal Key (will be hidden): ").strip()
     except NotTerminal as error:
         raise UsageFailed(NO_TERMINAL.format(error=error)) from error
 
@@ -156,22 +156,28 @@ def _read_nonce_and_key(context: Context, current: str) -> tuple[str, str]:
 def _print_status(context: Context, status: Body) -> int:
     if context.format != "table":
         return print_value(context, status)
-    rows = [("Nonce", plain(status.get("nonce", ""))), ("Started", plain(bool(status.get("started"))))]
+    rows = [
+        ("Nonce", format_go_value(status.get("nonce", ""))),
+        ("Started", format_go_value(bool(status.get("started")))),
+    ]
     if status.get("started"):
         required = status.get("required", status.get("t", 0))  # a verification has only its threshold
         rows += [
-            ("Progress", f"{plain(status.get('progress', 0))}/{plain(required)}"),
-            ("New Shares", plain(status.get("n", 0))),
-            ("New Threshold", plain(status.get("t", 0))),
+            ("Progress", f"{format_go_value(status.get('progress', 0))}/{format_go_value(required)}"),
+            ("New Shares", format_go_value(status.get("n", 0))),
+            ("New Threshold", format_go_value(status.get("t", 0))),
         ]
         if "verification_required" in status:
-            rows.append(("Verification Required", plain(bool(status["verification_required"]))))
+            rows.append(("Verification Required", format_go_value(bool(status["verification_required"]))))
         if status.get("verification_nonce"):
-            rows.append(("Verification Nonce", plain(status["verification_nonce"])))
+            rows.append(("Verification Nonce", format_go_value(status["verification_nonce"])))
     fingerprints = status.get("pgp_fingerprints")
     if isinstance(fingerprints, list) and fingerprints:
-        rows += [("PGP Fingerprints", plain(fingerprints)), ("Backup", plain(bool(status.get("backup"))))]
-    context.streams.line(key_value(rows))
+        rows += [
+            ("PGP Fingerprints", format_go_value(fingerprints)),
+            ("Backup", format_go_value(bool(status.get("backup")))),
+        ]
+    context.streams.print_line(format_key_value_table(rows))
     return OK
 
 
@@ -180,24 +186,28 @@ def _print_keys(context: Context, status: Body, answer: Body) -> int:
         return print_value(context, answer)
     keys = _coerce_strings(answer.get("keys_base64"))
     fingerprints = _coerce_strings(answer.get("pgp_fingerprints"))
-    context.streams.line()
+    context.streams.print_line()
     for index, key in enumerate(keys):
         mark = f" fingerprint: {fingerprints[index]}; value" if index < len(fingerprints) else ""
-        context.streams.line(f"Key {index + 1}{mark}: {key}")
-    context.streams.line(f"\nOperation nonce: {plain(answer.get('nonce', ''))}")
+        context.streams.print_line(f"Key {index + 1}{mark}: {key}")
+    context.streams.print_line(f"\nOperation nonce: {format_go_value(answer.get('nonce', ''))}")
     if not keys:
-        context.streams.line("\n" + DONE_WITHOUT_SHARES)
+        context.streams.print_line("\n" + DONE_WITHOUT_SHARES)
         return OK
     kind = _parse_target(context)
-    counts = {"shares": plain(status.get("n", 0)), "threshold": plain(status.get("t", 0)), "kind": kind}
+    counts = {
+        "shares": format_go_value(status.get("n", 0)),
+        "threshold": format_go_value(status.get("t", 0)),
+        "kind": kind,
+    }
     more = UNSEALS if kind == "unseal" else ""
     if answer.get("verification_required"):
-        context.streams.line("\n" + wrap((VERIFY + more).format(**counts), 0))
+        context.streams.print_line("\n" + wrap_text((VERIFY + more).format(**counts), 0))
         use = "unseal" if kind == "unseal" else "perform operations on"
-        context.streams.line("\n" + wrap(VERIFY_FOLLOWS.format(use=use), 0))
-        context.streams.line(f"\nVerification nonce: {plain(answer.get('verification_nonce', ''))}")
+        context.streams.print_line("\n" + wrap_text(VERIFY_FOLLOWS.format(use=use), 0))
+        context.streams.print_line(f"\nVerification nonce: {format_go_value(answer.get('verification_nonce', ''))}")
         return OK
-    context.streams.line("\n" + wrap((DONE + more).format(**counts), 0))
+    context.streams.print_line("\n" + wrap_text((DONE + more).format(**counts), 0))
     return OK
 
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.cli.commands.mount_commands import Mounted, mount_commands
+from strongroom_node.cli.commands.mount_commands import MountKind, build_mount_commands
 from strongroom_node.cli.flags import Flag
 
 DELEGATED_AUTH: Final = Flag(
@@ -11,8 +11,8 @@ DELEGATED_AUTH: Final = Flag(
     kind="strings",
 )
 
-ENABLE, DISABLE, LIST, TUNE, MOVE = mount_commands(
-    Mounted(
+ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
+    MountKind(
         noun="secrets engine",
         enabled="the {}",
         enabling_failed="Error enabling",

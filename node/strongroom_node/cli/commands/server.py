@@ -18,40 +18,40 @@ _WITHOUT_EFFECT: Final = ("dev-cluster-json", "dev-ha", "dev-latency", "dev-plug
 """Vault flags that are accepted but ignored, so that scripts keep working. `-dev-ha` acts as `-dev`."""
 
 
-def options_of(context: Context) -> ServerOptions:
+def build_server_options(context: Context) -> ServerOptions:
     """Convert the flags to server options. Raises UsageFailed if the server has no configuration."""
     flags = context.flags
-    paths = tuple(flags.many("config"))
+    paths = tuple(flags.get_list("config"))
     has_local = bool(variable(context.environment, "LOCAL_CONFIG"))
-    is_dev = any(flags.on(name) for name in ("dev", "dev-tls", "dev-ha"))
+    is_dev = any(flags.get_bool(name) for name in ("dev", "dev-tls", "dev-ha"))
     if not is_dev and not paths and not has_local:
         raise UsageFailed("Must specify at least one config path using -config")
     return ServerOptions(
         config_paths=paths,
-        log_file=flags.text("log-file"),
-        log_format=flags.text("log-format"),
-        log_level=flags.text("log-level"),
-        log_rotate_bytes=flags.number("log-rotate-bytes"),
-        log_rotate_seconds=flags.number("log-rotate-duration") / SECOND,
-        log_rotate_files_max=flags.number("log-rotate-max-files"),
-        recovery=flags.on("recovery"),
+        log_file=flags.get_string("log-file"),
+        log_format=flags.get_string("log-format"),
+        log_level=flags.get_string("log-level"),
+        log_rotate_bytes=flags.get_int("log-rotate-bytes"),
+        log_rotate_seconds=flags.get_int("log-rotate-duration") / SECOND,
+        log_rotate_files_max=flags.get_int("log-rotate-max-files"),
+        recovery=flags.get_bool("recovery"),
         dev=is_dev,
-        dev_kv_v1=flags.on("dev-kv-v1"),
-        dev_no_kv=flags.on("dev-no-kv"),
-        dev_listen_address=flags.text("dev-listen-address"),
-        dev_root_token_id=flags.text("dev-root-token-id"),
-        dev_stores_token=not flags.on("dev-no-store-token"),
-        dev_tls=flags.on("dev-tls"),
-        dev_tls_cert_dir=flags.text("dev-tls-cert-dir"),
-        dev_tls_sans=tuple(flags.many("dev-tls-san")),
+        dev_kv_v1=flags.get_bool("dev-kv-v1"),
+        dev_no_kv=flags.get_bool("dev-no-kv"),
+        dev_listen_address=flags.get_string("dev-listen-address"),
+        dev_root_token_id=flags.get_string("dev-root-token-id"),
+        dev_stores_token=not flags.get_bool("dev-no-store-token"),
+        dev_tls=flags.get_bool("dev-tls"),
+        dev_tls_cert_dir=flags.get_string("dev-tls-cert-dir"),
+        dev_tls_sans=tuple(flags.get_list("dev-tls-san")),
     )
 
 
 def _run_server(context: Context) -> int:
-    options = options_of(context)
+    options = build_server_options(context)
     for name in _WITHOUT_EFFECT:
-        if context.flags.given(name):
-            context.streams.note(f"WARNING! -{name} has no effect in this version.")
+        if context.flags.is_provided(name):
+            context.streams.print_stderr(f"WARNING! -{name} has no effect in this version.")
     gc.disable()  # needless collections took a fifth of the load time; `tuning.settle` reenables them
     try:
         return int(_import_server()(options))

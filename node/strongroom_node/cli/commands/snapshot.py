@@ -7,19 +7,19 @@ from typing import Any, Final
 
 from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.sync_client import DryRun, iter_chunks
-from strongroom_node.cli.archive import Archive, ArchiveBroken, read_archive, read_meta
+from strongroom_node.cli.archive import CorruptArchive, SnapshotArchive, read_archive, read_meta
 from strongroom_node.cli.archive_keys import KeyCounter
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import plain, wrap
+from strongroom_node.cli.go_format import format_go_value, wrap_text
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import Counted, Progress, readable
-from strongroom_node.cli.table import table
+from strongroom_node.cli.progress import CountingReader, ProgressLine, format_bytes
+from strongroom_node.cli.table import format_table
 
 CHUNK_BYTES: Final = 256 * 1024
-PATIENCE_SECONDS: Final = 3600.0
+TRANSFER_TIMEOUT_SECONDS: Final = 3600.0
 """How long the server may take to check a snapshot, restore it, and send it to the other nodes."""
 
 OTHER_KEYS: Final = (
@@ -30,7 +30,7 @@ TOKENS: Final = (
     'Tokens are those of the snapshot, too. Without one of them: "{program} login", or, with the keys of the snapshot, '
     '"{program} operator generate-root -init"'
 )
-_KNOWN: Final = {"created": "of", "cluster_name": "of the cluster", "index": "with the index"}
+_META_LABELS: Final = {"created": "of", "cluster_name": "of the cluster", "index": "with the index"}
 
 
 def _require_path(context: Context, missing: str = "Output file name is required") -> str:
@@ -47,14 +47,14 @@ def _save_snapshot(context: Context) -> int:
     path = _require_path(context)
     partial = f"{path}.incomplete"
     try:
-        with Progress(context.streams.stderr) as progress:
+        with ProgressLine(context.streams.stderr) as progress:
             _download_snapshot(context, partial, progress)
             _read(partial, progress)
         os.replace(partial, path)  # noqa: PTH105
         _sync_directory(os.path.dirname(os.path.abspath(path)))  # noqa: PTH100, PTH120  -- pathlib costs 5 ms
     except DryRun:
         raise
-    except ArchiveBroken as error:
+    except CorruptArchive as error:
         raise CommandFailed(
             f"Error taking the snapshot: what the server sent is no whole snapshot: {error}; it is left in {partial}"
         ) from error
@@ -64,8 +64,8 @@ def _save_snapshot(context: Context) -> int:
     return OK
 
 
-def _download_snapshot(context: Context, partial: str, progress: Progress) -> None:
-    with context.client().open("GET", "sys/storage/raft/snapshot") as response:
+def _download_snapshot(context: Context, partial: str, progress: ProgressLine) -> None:
+    with context.create_client().open("GET", "sys/storage/raft/snapshot") as response:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(partial)  # noqa: PTH108
         descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -76,7 +76,7 @@ def _download_snapshot(context: Context, partial: str, progress: Progress) -> No
             raise
 
 
-def _write_response(descriptor: int, response: HTTPResponse, progress: Progress) -> None:
+def _write_response(descriptor: int, response: HTTPResponse, progress: ProgressLine) -> None:
     size = 0
     with os.fdopen(descriptor, "wb") as file:
         for data in iter_chunks(lambda: response.read(CHUNK_BYTES)):
@@ -89,11 +89,11 @@ def _write_response(descriptor: int, response: HTTPResponse, progress: Progress)
         raise ResponseInvalid("incomplete snapshot, unable to read complete file")
 
 
-def _read(path: str, progress: Progress, counter: KeyCounter | None = None) -> Archive:
-    """Verify a snapshot file, and count its keys if a counter is provided. Raises ArchiveBroken or OSError."""
+def _read(path: str, progress: ProgressLine, counter: KeyCounter | None = None) -> SnapshotArchive:
+    """Verify a snapshot file, and count its keys if a counter is provided. Raises CorruptArchive or OSError."""
     whole = os.path.getsize(path)  # noqa: PTH202
     with open(path, "rb") as file:  # noqa: PTH123
-        take_state = counter.take if counter else lambda _chunk: None
+        take_state = counter.count_chunk if counter else lambda _chunk: None
         return read_archive(file, lambda done: progress.show("Checking", done, whole), take_state)
 
 
@@ -107,29 +107,29 @@ def _sync_directory(folder: str) -> None:
 
 def _restore_snapshot(context: Context) -> int:
     path = _require_path(context)
-    suffix = "snapshot-force" if context.flags.on("force") else "snapshot"
+    suffix = "snapshot-force" if context.flags.get_bool("force") else "snapshot"
     try:
-        with open(path, "rb") as file, Progress(context.streams.stderr) as progress:  # noqa: PTH123
+        with open(path, "rb") as file, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
             whole, meta = os.fstat(file.fileno()).st_size, read_meta(file)
             file.seek(0)
 
             def sent(done: int) -> None:
                 progress.show("Sending" if done < whole else "Sent, the cluster is restoring", done, whole)
 
-            upload: Any = Counted(file, sent)
-            client = context.client()
-            client.open("PUT", f"sys/storage/raft/{suffix}", upload, timeout_seconds=PATIENCE_SECONDS).close()
+            upload: Any = CountingReader(file, sent)
+            client = context.create_client()
+            client.open("PUT", f"sys/storage/raft/{suffix}", upload, timeout_seconds=TRANSFER_TIMEOUT_SECONDS).close()
     except DryRun:
         raise
     except OSError as error:
         raise CommandFailed(f"Error opening snapshot file: open {path}: {(error.strerror or '').lower()}") from error
     except ClientError as error:
         raise CommandFailed(f"Error installing the snapshot: {error}") from error
-    known = "".join(f" {word} {meta[name]}" for name, word in _KNOWN.items() if meta.get(name))
-    context.streams.note(f"Success! The snapshot{known} has taken the place of everything in storage.")
-    if context.flags.on("force"):
-        context.streams.note(wrap(OTHER_KEYS.format(program=context.program), 0))
-    context.streams.note(wrap(TOKENS.format(program=context.program), 0))
+    known = "".join(f" {word} {meta[name]}" for name, word in _META_LABELS.items() if meta.get(name))
+    context.streams.print_stderr(f"Success! The snapshot{known} has taken the place of everything in storage.")
+    if context.flags.get_bool("force"):
+        context.streams.print_stderr(wrap_text(OTHER_KEYS.format(program=context.program), 0))
+    context.streams.print_stderr(wrap_text(TOKENS.format(program=context.program), 0))
     return OK
 
 
@@ -138,15 +138,15 @@ def _inspect_snapshot(context: Context) -> int:
     path = _require_path(context, "Snapshot file name is required")
     counter = _create_counter(context)
     try:
-        with Progress(context.streams.stderr) as progress:
+        with ProgressLine(context.streams.stderr) as progress:
             archive = _read(path, progress, counter)
-    except ArchiveBroken as error:
+    except CorruptArchive as error:
         raise CommandFailed(f"Error reading the snapshot: {error}") from error
     except OSError as error:
         raise CommandFailed(f"Error opening snapshot file: open {path}: {(error.strerror or '').lower()}") from error
     if counter is not None:
         archive.meta["keys"] = counter.counts
-    elif not context.flags.on("details"):
+    elif not context.flags.get_bool("details"):
         archive.meta.pop("keys", None)
     if context.format != "table":
         return print_value(context, archive.meta)
@@ -154,7 +154,7 @@ def _inspect_snapshot(context: Context) -> int:
     seal = meta.get("seal")
     rows = {
         "ID": meta.get("id"),
-        "Size": readable(archive.state_bytes),
+        "Size": format_bytes(archive.state_bytes),
         "Index": meta.get("index"),
         "Term": meta.get("term"),
         "Version": meta.get("version"),
@@ -166,25 +166,25 @@ def _inspect_snapshot(context: Context) -> int:
         "Servers": ", ".join(_list_server_ids(meta)) or None,
         "Sums": "right, with a seal" if archive.has_seal else "right, without a seal",
     }
-    shown = [[name, plain(value)] for name, value in rows.items() if value is not None]
-    context.streams.line(table(["Key", "Value"], shown))
+    shown = [[name, format_go_value(value)] for name, value in rows.items() if value is not None]
+    context.streams.print_line(format_table(["Key", "Value"], shown))
     keys = meta.get("keys")
     if isinstance(keys, dict) and keys:
-        context.streams.line()
-        context.streams.line(table(["Key Name", "Count", "Size"], list(_format_key_counts(keys))))
+        context.streams.print_line()
+        context.streams.print_line(format_table(["Key Name", "Count", "Size"], list(_format_key_counts(keys))))
     return OK
 
 
 def _create_counter(context: Context) -> KeyCounter | None:
     """Create a counter for -depth and -filter. Without them, the counts in the snapshot's metadata are enough."""
     flags = context.flags
-    if not flags.given("depth") and not flags.given("filter"):
+    if not flags.is_provided("depth") and not flags.is_provided("filter"):
         return None
-    if not flags.on("details"):
+    if not flags.get_bool("details"):
         raise UsageFailed("-depth and -filter can only be used with -details")
-    if flags.number("depth") < 0:
+    if flags.get_int("depth") < 0:
         raise UsageFailed("Depth must be equal to or greater than 0")
-    return KeyCounter(flags.number("depth") if flags.given("depth") else 2, flags.text("filter"))
+    return KeyCounter(flags.get_int("depth") if flags.is_provided("depth") else 2, flags.get_string("filter"))
 
 
 def _list_server_ids(meta: dict[str, Any]) -> list[str]:
@@ -198,7 +198,7 @@ def _list_server_ids(meta: dict[str, Any]) -> list[str]:
 def _format_key_counts(keys: dict[str, Any]) -> Any:
     for name, count in sorted(keys.items()):
         if isinstance(count, dict):
-            yield [name, str(count.get("records", "")), readable(int(count.get("bytes") or 0))]
+            yield [name, str(count.get("records", "")), format_bytes(int(count.get("bytes") or 0))]
 
 
 SAVE: Final = Command(

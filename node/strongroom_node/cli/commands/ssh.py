@@ -27,7 +27,7 @@ def _run_ssh(context: Context) -> int:
     user = user or getpass.getuser()
     if host.startswith("-") or user.startswith("-"):
         raise UsageFailed(f"{target} is no host: name one as ubuntu@10.0.0.5, and options of ssh behind it")
-    match context.flags.text("mode").lower():
+    match context.flags.get_string("mode").lower():
         case "ca":
             return _connect_with_certificate(context, user, host, options)
         case "otp":
@@ -37,14 +37,14 @@ def _run_ssh(context: Context) -> int:
 
 
 def _get_mount_point(context: Context) -> str:
-    return context.flags.text("mount-point").strip("/")
+    return context.flags.get_string("mount-point").strip("/")
 
 
 # --- CA mode: a certificate for the user's key
 
 
 def _connect_with_certificate(context: Context, user: str, host: str, options: Sequence[str]) -> int:
-    role = context.flags.text("role")
+    role = context.flags.get_string("role")
     if not role:
         raise UsageFailed("-role is needed to have a key signed")
     private, public = _find_key_files(context)
@@ -54,23 +54,26 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
         raise UsageFailed(f"Error reading the public key: {error}") from error
     body = {
         "public_key": key,
-        "valid_principals": context.flags.text("valid-principals") or user,
+        "valid_principals": context.flags.get_string("valid-principals") or user,
         "cert_type": "user",
         "extensions": {f"permit-{name}": "" for name in _EXTENSIONS},
     }
     reply = context.call(f"Error signing {public}", "PUT", f"{_get_mount_point(context)}/sign/{role}", body)
-    if context.flags.on("no-exec"):
+    if context.flags.get_bool("no-exec"):
         return print_secret(context, reply.envelope())
     with tempfile.TemporaryDirectory(prefix="strongroom-ssh-") as folder:
         certificate = _write_file(folder, "certificate", _get_field(reply, "signed_key"))
-        known, strict = context.flags.text("user-known-hosts-file"), context.flags.text("strict-host-key-checking")
-        if authority := context.flags.text("host-key-mount-point").strip("/"):
+        known, strict = (
+            context.flags.get_string("user-known-hosts-file"),
+            context.flags.get_string("strict-host-key-checking"),
+        )
+        if authority := context.flags.get_string("host-key-mount-point").strip("/"):
             answer = context.call("Error reading the host authority", "GET", f"{authority}/config/ca")
-            names = context.flags.text("host-key-hostnames")
+            names = context.flags.get_string("host-key-hostnames")
             known = _write_file(folder, "known_hosts", f"@cert-authority {names} {_get_field(answer, 'public_key')}")
             strict = "yes"
         given = ["-i", private, "-o", f"CertificateFile={certificate}", *_build_host_key_options(known, strict)]
-        return _run_program([context.flags.text("ssh-executable"), *given, f"{user}@{host}", *options])
+        return _run_program([context.flags.get_string("ssh-executable"), *given, f"{user}@{host}", *options])
 
 
 def _find_key_files(context: Context) -> tuple[str, str]:
@@ -78,8 +81,8 @@ def _find_key_files(context: Context) -> tuple[str, str]:
     folder = os.path.join(context.environment.get("HOME", ""), ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
     paths = [os.path.join(folder, name) for name in KEYS]  # noqa: PTH118
     usual = next((path for path in paths if os.path.exists(f"{path}.pub")), paths[0])  # noqa: PTH110
-    public = context.flags.text("public-key-path") or f"{usual}.pub"
-    return context.flags.text("private-key-path") or public.removesuffix(".pub"), public
+    public = context.flags.get_string("public-key-path") or f"{usual}.pub"
+    return context.flags.get_string("private-key-path") or public.removesuffix(".pub"), public
 
 
 def _write_file(folder: str, name: str, text: str) -> str:
@@ -94,22 +97,24 @@ def _write_file(folder: str, name: str, text: str) -> str:
 
 def _connect_with_otp(context: Context, user: str, host: str, options: Sequence[str]) -> int:
     address = _resolve_host(host)
-    role = context.flags.text("role") or _look_up_role(context, address)
+    role = context.flags.get_string("role") or _look_up_role(context, address)
     body = {"username": user, "ip": address}
     reply = context.call("Error making a password", "PUT", f"{_get_mount_point(context)}/creds/{role}", body)
-    if context.flags.on("no-exec"):
+    if context.flags.get_bool("no-exec"):
         return print_secret(context, reply.envelope())
     password = _get_field(reply, "key")
     hosts = _build_host_key_options(
-        context.flags.text("user-known-hosts-file"), context.flags.text("strict-host-key-checking")
+        context.flags.get_string("user-known-hosts-file"), context.flags.get_string("strict-host-key-checking")
     )
-    words = [context.flags.text("ssh-executable"), *hosts, f"{user}@{host}", *options]
+    words = [context.flags.get_string("ssh-executable"), *hosts, f"{user}@{host}", *options]
     import shutil
 
     helper = shutil.which("sshpass", path=context.environment.get("PATH"))
     if helper is None:
-        context.streams.note("Type this password when ssh asks for it; sshpass, if it were installed, would type it.")
-        context.streams.note(password)
+        context.streams.print_stderr(
+            "Type this password when ssh asks for it; sshpass, if it were installed, would type it."
+        )
+        context.streams.print_stderr(password)
         return _run_program(words)
     with _open_secret_pipe(password) as end:
         return _run_program([helper, f"-d{end}", *words], (end,))

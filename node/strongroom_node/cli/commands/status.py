@@ -7,9 +7,9 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT
-from strongroom_node.cli.go_format import plain
+from strongroom_node.cli.go_format import format_go_value
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import key_value
+from strongroom_node.cli.table import format_key_value_table
 
 HELP: Final = """Prints whether the server is initialized and sealed, and its place in the cluster.
 
@@ -55,12 +55,12 @@ def read_status(context: Context) -> Body:
     """Return the combined seal and leader status, in Vault's key order. Raises CommandFailed with exit code 1."""
     try:
         seal = context.call("Error checking seal status", "GET", "sys/seal-status").data()
-        return join_status(seal, leader_status(context, is_sealed=bool(seal.get("sealed"))))
+        return merge_status(seal, read_leader_status(context, is_sealed=bool(seal.get("sealed"))))
     except CommandFailed as error:
         raise CommandFailed(str(error), 1) from error
 
 
-def leader_status(context: Context, *, is_sealed: bool) -> Body:
+def read_leader_status(context: Context, *, is_sealed: bool) -> Body:
     """Read the leader status. A sealed node may reveal only whether HA is enabled."""
     try:
         return context.call("Error checking leader status", "GET", "sys/leader").data()
@@ -70,7 +70,7 @@ def leader_status(context: Context, *, is_sealed: bool) -> Body:
         raise
 
 
-def join_status(seal: Body, leader: Body) -> Body:
+def merge_status(seal: Body, leader: Body) -> Body:
     """Merge the seal status and the leader status into one dict."""
     joined = {key: seal[key] for key in (*SEAL_KEYS, *sorted(set(seal) - set(SEAL_KEYS))) if key in seal}
     joined.update({key: leader[key] for key in LEADER_KEYS if key in leader})
@@ -82,16 +82,16 @@ def join_status(seal: Body, leader: Body) -> Body:
 def print_status(context: Context, status: Body) -> None:
     """Print the status as a table, or in the requested format."""
     if context.format == "table":
-        context.streams.line(key_value(status_rows(status)))
+        context.streams.print_line(format_key_value_table(build_status_rows(status)))
     else:
         print_value(context, status)
 
 
-def status_rows(status: Body) -> list[tuple[str, str]]:
+def build_status_rows(status: Body) -> list[tuple[str, str]]:
     """Return the rows of the status table."""
 
     def cell(key: str) -> str:
-        return plain(status.get(key, ""))
+        return format_go_value(status.get(key, ""))
 
     is_recovery = bool(status.get("recovery_seal"))
     prefix = "Recovery " if is_recovery else ""
@@ -126,15 +126,15 @@ def _build_seal_condition_rows(status: Body) -> list[tuple[str, str]]:
     """Return the rows that report a seal migration or an unavailable seal."""
     rows = [("Seal Migration in Progress", "true")] if status.get("migration") else []
     if isinstance(unavailable := status.get("seal_unavailable"), dict):
-        rows.append(("Seal Unavailable", plain(unavailable.get("reason", ""))))
-        rows.append(("Seal Retry In", f"{plain(unavailable.get('retry_seconds', ''))}s"))
+        rows.append(("Seal Unavailable", format_go_value(unavailable.get("reason", ""))))
+        rows.append(("Seal Retry In", f"{format_go_value(unavailable.get('retry_seconds', ''))}s"))
     return rows
 
 
 def _build_ha_rows(status: Body) -> list[tuple[str, str]]:
     rows = [("HA Cluster", str(status.get("leader_cluster_address") or "n/a"))]
     if status.get("is_self"):
-        return [*rows, ("HA Mode", "active"), ("Active Since", plain(status.get("active_time", "")))]
+        return [*rows, ("HA Mode", "active"), ("Active Since", format_go_value(status.get("active_time", "")))]
     is_performance = bool(status.get("performance_standby"))
     rows.append(("HA Mode", "performance standby" if is_performance else "standby"))
     rows.append(("Active Node Address", str(status.get("leader_address") or "<none>")))

@@ -14,7 +14,7 @@ ACCESSOR: Final = Flag("accessor", "The argument is an accessor, not a token.", 
 
 def _look_up_token(context: Context) -> int:
     doing = "Error looking up token"
-    is_accessor = context.flags.on("accessor")
+    is_accessor = context.flags.get_bool("accessor")
     if is_accessor and not context.arguments:
         raise UsageFailed("Not enough arguments with -accessor (expected 1, got 0)")
     if not context.arguments:
@@ -28,16 +28,16 @@ def _look_up_token(context: Context) -> int:
 
 
 def _renew_token(context: Context) -> int:
-    doing, increment = "Error renewing token", context.flags.number("increment") // SECOND
+    doing, increment = "Error renewing token", context.flags.get_int("increment") // SECOND
     target = context.arguments[0].strip() if context.arguments else None
     if target is None:
         reply = context.call(doing, "PUT", "auth/token/renew-self", {"increment": increment})
-    elif context.flags.on("accessor"):
+    elif context.flags.get_bool("accessor"):
         reply = context.call(doing, "POST", "auth/token/renew-accessor", {"accessor": target, "increment": increment})
     else:
         reply = context.call(doing, "PUT", "auth/token/renew", {"increment": increment, "token": target})
     auth = reply.json().get("auth")
-    if context.flags.on("fail-if-not-fulfilled") and auth and int(auth.get("lease_duration") or 0) < increment:
+    if context.flags.get_bool("fail-if-not-fulfilled") and auth and int(auth.get("lease_duration") or 0) < increment:
         raise CommandFailed(
             "Token renewal completed with capped duration, failing the command because of --fail-if-not-fulfilled", 1
         )
@@ -47,13 +47,13 @@ def _renew_token(context: Context) -> int:
 def _check_revoke(context: Context) -> None:
     """Raise UsageFailed if the flags and arguments of `token revoke` conflict."""
     flags, count = context.flags, len(context.arguments)
-    mode, is_accessor = flags.text("mode"), flags.on("accessor")
-    if flags.on("self") and count:
+    mode, is_accessor = flags.get_string("mode"), flags.get_bool("accessor")
+    if flags.get_bool("self") and count:
         raise UsageFailed(f"Too many arguments with -self (expected 0, got {count})")
-    if not flags.on("self") and count != 1:
+    if not flags.get_bool("self") and count != 1:
         amount = "Too many" if count else "Not enough"
         raise UsageFailed(f"{amount} arguments (expected 1 or -self, got {count})")
-    if flags.on("self") and (is_accessor or mode):
+    if flags.get_bool("self") and (is_accessor or mode):
         raise UsageFailed(f"Cannot use -self with {'-accessor' if is_accessor else '-mode'}")
     if is_accessor and mode in {"orphan", "path"}:
         raise UsageFailed(f"Cannot use -accessor with -mode={mode}")
@@ -64,7 +64,7 @@ def _check_revoke(context: Context) -> None:
 def _revoke_token(context: Context) -> int:
     _check_revoke(context)
     flags, given = context.flags, [argument.strip() for argument in context.arguments]
-    mode, is_accessor, is_self = flags.text("mode"), flags.on("accessor"), flags.on("self")
+    mode, is_accessor, is_self = flags.get_string("mode"), flags.get_bool("accessor"), flags.get_bool("self")
     doing = "Error revoking token"
     if is_self:
         context.call(doing, "PUT", "auth/token/revoke-self")
@@ -75,14 +75,14 @@ def _revoke_token(context: Context) -> int:
     else:
         path = "auth/token/revoke-orphan" if mode else "auth/token/revoke"
         context.call(doing, "PUT", path, {"token": given[0]})
-    context.streams.line("Success! Revoked token (if it existed)")
+    context.streams.print_line("Success! Revoked token (if it existed)")
     return OK
 
 
 def _show_capabilities(context: Context) -> int:
     *token, path = context.arguments
     doing = "Error listing capabilities"
-    if context.flags.on("accessor"):
+    if context.flags.get_bool("accessor"):
         if not token:
             raise UsageFailed("Not enough arguments with -accessor (expected 2, got 1)")
         reply = context.call(doing, "POST", "sys/capabilities-accessor", {"accessor": token[0], "path": path})
@@ -94,7 +94,7 @@ def _show_capabilities(context: Context) -> int:
     names = sorted(str(name) for name in found) if isinstance(found, list) else []
     if context.format != "table":
         return print_value(context, names)
-    context.streams.line(", ".join(names))
+    context.streams.print_line(", ".join(names))
     return OK
 
 

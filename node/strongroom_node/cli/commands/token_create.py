@@ -12,26 +12,26 @@ from strongroom_node.cli.output import print_secret
 def _create_token(context: Context) -> int:
     flags = context.flags
     body: dict[str, Any] = {}
-    if flags.text("id"):
-        body["id"] = flags.text("id")
-    if flags.many("policy"):
-        body["policies"] = flags.many("policy")
-    if flags.pairs("metadata"):
-        body["meta"] = flags.pairs("metadata")
+    if flags.get_string("id"):
+        body["id"] = flags.get_string("id")
+    if flags.get_list("policy"):
+        body["policies"] = flags.get_list("policy")
+    if flags.get_pairs("metadata"):
+        body["meta"] = flags.get_pairs("metadata")
     for name, key in (("ttl", "ttl"), ("explicit-max-ttl", "explicit_max_ttl"), ("period", "period")):
-        body[key] = format_duration(flags.number(name))
-    if flags.on("orphan"):
+        body[key] = format_duration(flags.get_int(name))
+    if flags.get_bool("orphan"):
         body["no_parent"] = True
-    if flags.on("no-default-policy"):
+    if flags.get_bool("no-default-policy"):
         body["no_default_policy"] = True
     body |= {
-        "display_name": flags.text("display-name"),
-        "num_uses": flags.number("use-limit"),
-        "renewable": flags.on("renewable"),
-        "type": flags.text("type"),
-        "entity_alias": flags.text("entity-alias"),
+        "display_name": flags.get_string("display-name"),
+        "num_uses": flags.get_int("use-limit"),
+        "renewable": flags.get_bool("renewable"),
+        "type": flags.get_string("type"),
+        "entity_alias": flags.get_string("entity-alias"),
     }
-    role = flags.text("role")
+    role = flags.get_string("role")
     path = f"auth/token/create/{role}" if role else "auth/token/create"
     return print_secret(context, context.call("Error creating token", "POST", path, body).envelope())
 

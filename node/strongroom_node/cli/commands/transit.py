@@ -5,7 +5,7 @@ import binascii
 from typing import Final
 
 from strongroom_node.cli.command import MANY, Command
-from strongroom_node.cli.commands.data import written
+from strongroom_node.cli.commands.data import print_write_response
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
@@ -30,7 +30,9 @@ def _send_wrapped_key(context: Context, action: str) -> int:
     public = context.call("Error reading the wrapping key", "GET", f"{mount}/wrapping_key").data()
     body = {**data, "ciphertext": _wrap_key(key, str(public.get("public_key"))), "hash_function": "SHA256"}
     target = f"{mount}/keys/{name}/{action}"
-    return written(context, context.call("Error importing the key", "PUT", target, body).envelope(), target)
+    return print_write_response(
+        context, context.call("Error importing the key", "PUT", target, body).envelope(), target
+    )
 
 
 def _read_key_material(context: Context, given: str) -> bytes:

@@ -5,14 +5,14 @@ from typing import Final
 
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.status import join_status, leader_status, print_status
+from strongroom_node.cli.commands.status import merge_status, print_status, read_leader_status
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import plain, wrap
+from strongroom_node.cli.go_format import format_go_value, wrap_text
 from strongroom_node.cli.streams import NotTerminal
 
-QUESTION: Final = "Unseal Key (will be hidden): "
+KEY_PROMPT: Final = "Unseal Key (will be hidden): "
 NO_TERMINAL: Final = """An error occurred attempting to ask for an unseal key. The raw error message
 is shown below, but usually this is because you attempted to pipe a value
 into the unseal command or you are executing outside of a terminal (tty). You
@@ -20,7 +20,7 @@ should run the unseal command from a terminal for maximum security. If this
 is not an option, pass "-" as the argument to read the unseal key from stdin.
 The raw error was:  {error}"""
 
-GIVEN_ALREADY: Final = "This share was given already, and counts once: the progress is still {progress}/{threshold}."
+DUPLICATE_SHARE: Final = "This share was given already, and counts once: the progress is still {progress}/{threshold}."
 NOT_INVITED: Final = (
     "If this node is to join an existing cluster, do not initialize it: it waits to be invited, and its log says why "
     "it is not yet."
@@ -37,33 +37,37 @@ DROPPED: Final = (
 
 def _unseal_server(context: Context) -> int:
     flags = context.flags
-    if flags.on("reset"):
+    if flags.get_bool("reset"):
         seal = context.call("Error resetting unseal process", "PUT", "sys/unseal", {"reset": True}).data()
     else:
-        seal = _submit_share(context, {"key": _read_share(context), "reset": False, "migrate": flags.on("migrate")})
-    leader = leader_status(context, is_sealed=bool(seal.get("sealed")))
-    print_status(context, join_status(seal, leader))
+        seal = _submit_share(
+            context, {"key": _read_share(context), "reset": False, "migrate": flags.get_bool("migrate")}
+        )
+    leader = read_leader_status(context, is_sealed=bool(seal.get("sealed")))
+    print_status(context, merge_status(seal, leader))
     return OK
 
 
 def _submit_share(context: Context, body: Body) -> Body:
     """Submit a key share, and explain ambiguous outcomes on standard error."""
     doing = "Error unsealing"
-    before = 0 if context.client().is_dry else _read_progress(context, doing)
+    before = 0 if context.create_client().is_dry else _read_progress(context, doing)
     try:
         seal = context.call(doing, "PUT", "sys/unseal", body).data()
     except CommandFailed as error:
         if "Vault is not initialized" in str(error):
-            raise CommandFailed(f"{error}\n\n{wrap(NOT_INVITED, 0)}") from error
+            raise CommandFailed(f"{error}\n\n{wrap_text(NOT_INVITED, 0)}") from error
         is_removed = "was removed from its cluster" in str(error)
         if before and error.status and not is_removed and not _read_progress(context, doing):
-            raise CommandFailed(f"{error}\n\n{wrap(DROPPED, 0)}") from error
+            raise CommandFailed(f"{error}\n\n{wrap_text(DROPPED, 0)}") from error
         raise
     if before and seal.get("sealed"):
         if seal.get("progress") == before:
-            context.streams.note(GIVEN_ALREADY.format(progress=before, threshold=plain(seal.get("t"))))
+            context.streams.print_stderr(
+                DUPLICATE_SHARE.format(progress=before, threshold=format_go_value(seal.get("t")))
+            )
         elif seal.get("progress") == 0:
-            context.streams.note(wrap(JOINS, 0))
+            context.streams.print_stderr(wrap_text(JOINS, 0))
     return seal
 
 
@@ -79,26 +83,26 @@ def _read_progress(context: Context, doing: str) -> int:
 
 def _read_share(context: Context) -> str:
     if context.arguments:
-        return context.streams.text_of(context.arguments[0]).strip()
-    if context.flags.on("non-interactive"):
+        return context.streams.resolve_argument(context.arguments[0]).strip()
+    if context.flags.get_bool("non-interactive"):
         raise UsageFailed("Refusing to read from stdin with -non-interactive specified; specify the key as an argument")
     try:
-        return context.streams.ask_hidden(QUESTION).strip()
+        return context.streams.prompt_hidden(KEY_PROMPT).strip()
     except NotTerminal as error:
         raise UsageFailed(NO_TERMINAL.format(error=error)) from error
 
 
 def _seal_server(context: Context) -> int:
     context.call("Error sealing", "PUT", "sys/seal")
-    context.streams.line("Success! Vault is sealed.")
+    context.streams.print_line("Success! Vault is sealed.")
     return OK
 
 
 def _step_down(context: Context) -> int:
-    client = context.client()
+    client = context.create_client()
     node = "" if client.is_dry else _describe_active_node(context)
     context.call("Error stepping down", "PUT", "sys/step-down")
-    context.streams.line(f"Success! Stepped down: {node or client.settings.address}")
+    context.streams.print_line(f"Success! Stepped down: {node or client.settings.address}")
     return OK
 
 

@@ -8,8 +8,8 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import columns
-from strongroom_node.cli.version import version_line
+from strongroom_node.cli.table import align_columns
+from strongroom_node.cli.version import format_version_line
 
 NOTE: Final = """
 Note:
@@ -20,7 +20,7 @@ Version tracking was added in 1.9.0. Earlier versions have not been tracked.
 
 
 def _print_version(context: Context) -> int:
-    context.streams.line(version_line())
+    context.streams.print_line(format_version_line())
     return OK
 
 
@@ -29,7 +29,7 @@ def _print_version_history(context: Context) -> int:
     data = reply.data()
     keys, info = data.get("keys"), data.get("key_info")
     if not isinstance(keys, list) or not isinstance(info, dict):
-        context.streams.note("Invalid response returned from Vault.")
+        context.streams.print_stderr("Invalid response returned from Vault.")
         return SERVER_ERROR
     if context.format != "table":
         return print_value(context, sort_keys(reply.json()))
@@ -38,8 +38,8 @@ def _print_version_history(context: Context) -> int:
         about = info.get(key)
         known = about if isinstance(about, dict) else {}
         rows.append([str(key), str(known.get("timestamp_installed") or ""), str(known.get("build_date") or "")])
-    context.streams.note(NOTE)
-    context.streams.line(columns(rows, "  "))
+    context.streams.print_stderr(NOTE)
+    context.streams.print_line(align_columns(rows, "  "))
     return OK
 
 

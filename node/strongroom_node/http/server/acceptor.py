@@ -12,38 +12,40 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from strongroom_node.http.server.connection import Connection
-from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, read_header
+from strongroom_node.http.server.connection import HTTPConnection
+from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, parse_proxy_header
 
 if TYPE_CHECKING:
     from strongroom_node.http.server.listener import Listener
 
 _PEEK_BYTES: Final = 4200
-_ACCEPTED_PER_TURN: Final = 64
-_PAUSE_SECONDS: Final = 0.1
-ARRIVING_SHARE: Final = 8
+_ACCEPT_BATCH_MAX: Final = 64
+_ACCEPT_BACKOFF_SECONDS: Final = 0.1
+PENDING_CONNECTIONS_DIVISOR: Final = 8
 """At most one in this many of a listener's connections may be pending (awaiting a PROXY header or TLS handshake).
 
 A silent client stays pending for ten seconds. Without a limit, such clients could use up the node's file descriptors,
 and the node stops if its journal cannot open a file.
 """
 
-_ARRIVING_MIN: Final = 2 * _ACCEPTED_PER_TURN
+_PENDING_CONNECTIONS_MIN: Final = 2 * _ACCEPT_BATCH_MAX
 """Two accept batches, so that a pending connection has had a chance to run before it is evicted."""
 _log = structlog.get_logger("http")
 
 Peer = tuple[str, int]
 """A client's address and port; empty and 0 for a Unix socket."""
 
-Deal = Callable[[socket.socket, Peer], bool]
+DispatchConnection = Callable[[socket.socket, Peer], bool]
 """Offers a connection to another process, which owns it if the call returns True."""
 
 
 class Acceptor:
-    """A listener's accept loop, and the pending connections that are not yet a `Connection`."""
+    """A listener's accept loop, and the pending connections that are not yet a `HTTPConnection`."""
 
-    def __init__(self, listener: "Listener", bound: Sequence[socket.socket], deal: Deal | None = None) -> None:
-        """Accept on the listening, non-blocking sockets in `bound`. Without any, connections come from `welcome`."""
+    def __init__(
+        self, listener: "Listener", bound: Sequence[socket.socket], deal: DispatchConnection | None = None
+    ) -> None:
+        """Accept on the non-blocking sockets in `bound`. Without any, `adopt_connection` supplies connections."""
         self._listener = listener
         self._sockets = bound
         self._deal = deal
@@ -59,7 +61,7 @@ class Acceptor:
         return port
 
     @property
-    def is_busy(self) -> bool:
+    def has_pending(self) -> bool:
         """Return whether any connection is pending."""
         return bool(self._tasks)
 
@@ -71,7 +73,7 @@ class Acceptor:
                 self._accept_batch(bound)
                 bound.close()
 
-    def give_up(self) -> None:
+    def cancel_pending(self) -> None:
         """Cancel the connections that still await a PROXY header or a TLS handshake."""
         for task in self._tasks:
             task.cancel()
@@ -82,7 +84,7 @@ class Acceptor:
 
     def _accept_batch(self, bound: socket.socket) -> None:
         """Accept queued connections, in a limited batch so that other work is not starved."""
-        for _ in range(_ACCEPTED_PER_TURN):
+        for _ in range(_ACCEPT_BATCH_MAX):
             try:
                 client, address = bound.accept()
             except (BlockingIOError, ConnectionAbortedError):
@@ -90,7 +92,7 @@ class Acceptor:
             except OSError as error:  # out of file descriptors: wait until some are released
                 _log.warning("accept failed", error=error.strerror)
                 self._listener.loop.remove_reader(bound.fileno())
-                self._listener.loop.call_later(_PAUSE_SECONDS, self._watch_socket, bound)
+                self._listener.loop.call_later(_ACCEPT_BACKOFF_SECONDS, self._watch_socket, bound)
                 return
             client.setblocking(False)
             self._dispatch_client(client, (str(address[0]), int(address[1])) if isinstance(address, tuple) else ("", 0))
@@ -98,22 +100,22 @@ class Acceptor:
     def _dispatch_client(self, client: socket.socket, peer: Peer) -> None:
         if self._listener.settings.proxy_protocol is None:
             if not self._offer_to_worker(client, peer):
-                self.welcome(client, peer)
+                self.adopt_connection(client, peer)
         elif (trusted := self._listener.trusts_proxy(peer[0])) is None:
             client.close()
         else:
-            self._begin(client, peer, self._serve_proxied(client, peer, trusted=trusted))
+            self._start_pending(client, peer, self._serve_proxied(client, peer, trusted=trusted))
 
-    def welcome(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
+    def adopt_connection(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
-        self._begin(client, peer, self._serve(client, peer, is_inside=is_inside))
+        self._start_pending(client, peer, self._serve(client, peer, is_inside=is_inside))
 
     def _offer_to_worker(self, client: socket.socket, peer: Peer) -> bool:
         return self._deal is not None and self._deal(client, peer)
 
-    def _begin(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
-        most = max(self._listener.settings.connections_max // ARRIVING_SHARE, _ARRIVING_MIN)
-        if len(self._tasks) >= most and self._listener.waits_for_clients:
+    def _start_pending(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
+        most = max(self._listener.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN)
+        if len(self._tasks) >= most and self._listener.needs_handshake:
             silent = next(iter(self._tasks))  # the oldest pending connection
             del self._tasks[silent]
             silent.cancel()
@@ -123,7 +125,7 @@ class Acceptor:
 
     def _on_pending_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.pop(task, None)
-        self._listener.note_end()
+        self._listener.notify_if_drained()
 
     async def _run_or_close(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
         try:
@@ -139,7 +141,7 @@ class Acceptor:
 
     async def _serve_proxied(self, client: socket.socket, peer: Peer, *, trusted: bool) -> None:
         async with asyncio.timeout(self._listener.settings.timeouts.proxy_header or None):
-            source = await self._read(client)
+            source = await self._read_proxy_header(client)
         if source is not None and trusted:
             peer = source
         if not self._offer_to_worker(client, peer):
@@ -147,9 +149,9 @@ class Acceptor:
 
     async def _serve(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
         listener = self._listener
-        connection = Connection(listener)
+        connection = HTTPConnection(listener)
         connection.peer = peer
-        handshake_seconds, shutdown_seconds = (None, None) if is_inside else listener.tls_seconds
+        handshake_seconds, shutdown_seconds = (None, None) if is_inside else listener.tls_timeouts
         await listener.loop.connect_accepted_socket(
             lambda: connection,
             client,
@@ -158,7 +160,7 @@ class Acceptor:
             ssl_shutdown_timeout=shutdown_seconds,
         )
 
-    async def _read(self, client: socket.socket) -> tuple[str, int] | None:
+    async def _read_proxy_header(self, client: socket.socket) -> tuple[str, int] | None:
         """Return the source address in the PROXY header, or None without a header or for a proxy's own connection.
 
         SO_RCVLOWAT makes the kernel wake us only for new bytes. A fragmented header costs one peek per fragment, and a
@@ -174,7 +176,7 @@ class Acceptor:
                 raise ProxyHeaderInvalid("the connection ended")
             seen = len(data)
             try:
-                found = read_header(data)
+                found = parse_proxy_header(data)
             except NoProxyHeader:
                 found = None, 0
             if found is not None:

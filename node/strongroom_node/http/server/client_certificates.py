@@ -56,14 +56,14 @@ def _verify_certificate(verification: int | None, _argument: int | None) -> int:
     certificate = _library.X509_STORE_CTX_get0_cert(verification)
     der = ctypes.create_string_buffer(_library.i2d_X509(certificate, None))
     _library.i2d_X509(certificate, ctypes.byref(ctypes.c_void_p(ctypes.addressof(der))))
-    return int(has_usual_key(der.raw))
+    return int(has_cheap_public_key(der.raw))
 
 
-_judging: Final = _Verify(_verify_certificate)
+_verify_callback: Final = _Verify(_verify_certificate)
 """OpenSSL holds this callback's address, so it must never be freed."""
 
 
-def has_usual_key(der: bytes) -> bool:
+def has_cheap_public_key(der: bytes) -> bool:
     """Return whether signatures by the certificate's key are cheap to verify."""
     try:
         key = load_subject_key(x509.load_der_x509_certificate(der))
@@ -76,7 +76,7 @@ def has_usual_key(der: bytes) -> bool:
     return isinstance(key, (ed25519.Ed25519PublicKey, ed448.Ed448PublicKey))
 
 
-def ask_any(context: ssl.SSLContext) -> bool:
+def request_client_certificate(context: ssl.SSLContext) -> bool:
     """Request an optional client certificate and accept any with a common key. Return False if this Python cannot.
 
     Session resumption is disabled, because a resumed session retains the client's certificate but not its CA chain. The
@@ -86,7 +86,7 @@ def ask_any(context: ssl.SSLContext) -> bool:
         return False
     # The first field of CPython's object is the OpenSSL context (PySSLContext in Modules/_ssl.c, in every version).
     pointer = ctypes.c_void_p.from_address(id(context) + object.__basicsize__)
-    _library.SSL_CTX_set_cert_verify_callback(pointer, _judging, None)
+    _library.SSL_CTX_set_cert_verify_callback(pointer, _verify_callback, None)
     _library.SSL_CTX_ctrl(pointer, _SET_CERTIFICATES_BYTES_MAX, CHAIN_BYTES_MAX, None)
     _library.SSL_CTX_ctrl(pointer, _SET_SESSION_CACHE_MODE, 0, None)
     context.options |= ssl.OP_NO_TICKET
@@ -95,7 +95,7 @@ def ask_any(context: ssl.SSLContext) -> bool:
     return True
 
 
-def shown_certificates(session: Any) -> tuple[bytes, ...]:
+def get_peer_certificates(session: Any) -> tuple[bytes, ...]:
     """Return the DER certificates that the client of an `ssl.SSLObject` presented: the leaf, then its chain."""
     if session is None or session.getpeercert(binary_form=True) is None:
         return ()

@@ -4,37 +4,37 @@ import asyncio
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.http.errors import INTERNAL_ERROR, TIMED_OUT, WireError, headers_of
-from strongroom_node.http.response import of_errors, wire
-from strongroom_node.http.server.client_certificates import shown_certificates
-from strongroom_node.http.server.transfer_rate import Pace
-from strongroom_node.http.streaming import send
-from strongroom_node.http.upload import Incoming
+from strongroom_node.http.errors import INTERNAL_ERROR, TIMED_OUT, WireError, get_error_headers
+from strongroom_node.http.response import build_error_response, serialize_response
+from strongroom_node.http.server.client_certificates import get_peer_certificates
+from strongroom_node.http.server.transfer_rate import TransferRate
+from strongroom_node.http.streaming import send_stream
+from strongroom_node.http.upload import IncomingUpload
 from strongroom_node.http.wire import states
-from strongroom_node.http.wire.head import Head
-from strongroom_node.http.wire.messages import Messages
+from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.http.wire.messages import MessageReader
 from strongroom_node.sdk.response import EncodedResponse
 
 if TYPE_CHECKING:
     from strongroom_node.http.server.listener import Listener
 
 _CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
-_CUT_SHORT: Final = "the request ended before its body did"
+_BODY_TRUNCATED: Final = "the request ended before its body did"
 _TOO_LATE: Final = "the request did not arrive in time"
-_AHEAD_BYTES_MAX: Final = 256 << 10
+_READ_AHEAD_BYTES_MAX: Final = 256 << 10
 """Bytes that a client may pipeline ahead of its responses before reading pauses."""
 
-_AHEAD_BYTES_LOW: Final = _AHEAD_BYTES_MAX >> 2
+_READ_AHEAD_BYTES_LOW: Final = _READ_AHEAD_BYTES_MAX >> 2
 """Low watermark for resuming. Far below the limit, or each small response would cause another large read and copy."""
 
-_ANSWERS_PER_TURN: Final = 16
+_RESPONSES_PER_ITERATION: Final = 16
 """Number of synchronous responses before yielding to other connections."""
 
-_REFUSED_SECONDS: Final = 2.0
+_LINGER_SECONDS: Final = 2.0
 """Linger time after a rejection. Closing immediately sends a TCP reset, and the client may never see the response."""
 
 
-class Connection(asyncio.Protocol):
+class HTTPConnection(asyncio.Protocol):
     """Handles requests one at a time, in order. `states` defines the transitions.
 
     Anything that may await runs in its own task, because `asyncio.timeout` and task groups require one.
@@ -63,9 +63,9 @@ class Connection(asyncio.Protocol):
     def __init__(self, listener: "Listener") -> None:
         self._listener = listener
         self.state = states.HEAD
-        self._messages = Messages()
+        self._messages = MessageReader()
         self._held = 0  # body bytes charged to the listener's budget
-        self._upload: Incoming | None = None
+        self._upload: IncomingUpload | None = None
         self._task: asyncio.Task[None] | None = None  # produces the response; outlives the client
         self._turn: asyncio.Handle | None = None  # resumes after yielding to other connections
         self._unsent = b""
@@ -91,8 +91,8 @@ class Connection(asyncio.Protocol):
         if not self.peer[0]:
             name = transport.get_extra_info("peername")
             self.peer = (name[0], name[1]) if isinstance(name, tuple) else ("", 0)
-        self.certificates = shown_certificates(transport.get_extra_info("ssl_object"))
-        if not self._listener.admit(self):
+        self.certificates = get_peer_certificates(transport.get_extra_info("ssl_object"))
+        if not self._listener.register_connection(self):
             self.state = states.CLOSED[self.state]
             transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
             return
@@ -110,7 +110,7 @@ class Connection(asyncio.Protocol):
             self.stalled.set()
         self._release_waiting_work()
         if self._task is None:
-            self._listener.forget(self)
+            self._listener.unregister_connection(self)
 
     def pause_writing(self) -> None:
         """Apply backpressure: handle no more requests until the client reads its responses."""
@@ -122,7 +122,7 @@ class Connection(asyncio.Protocol):
         if self.stalled is not None:
             self.stalled.set()
             self.stalled = None
-        if self._task is None and self.state is not states.REFUSED:
+        if self._task is None and self.state is not states.LINGERING:
             self._set_deadline(self._listener.settings.timeouts.idle)
             self._handle_requests()
 
@@ -131,10 +131,10 @@ class Connection(asyncio.Protocol):
         self.has_ended = True
         self.flush()  # TLS accepts no more writes after this
         if self._upload is not None and self._turn is None:
-            self._upload.fail(WireError(400, _CUT_SHORT))
+            self._upload.fail(WireError(400, _BODY_TRUNCATED))
         self._release_waiting_work()
         is_busy = self._task is not None or self._turn is not None or self.stalled is not None
-        return is_busy and self.state is not states.REFUSED and self.transport.get_extra_info("sslcontext") is None
+        return is_busy and self.state is not states.LINGERING and self.transport.get_extra_info("sslcontext") is None
 
     def _release_waiting_work(self) -> None:
         """Release this request's queued login work and its watch slot, which are meant for connected clients.
@@ -150,7 +150,7 @@ class Connection(asyncio.Protocol):
         """Buffer and process incoming bytes."""
         if self._unsent:
             self.flush()  # the client is pipelining: preserve the order of responses
-        if self.state >= states.PASSED:
+        if self.state >= states.RELAYING:
             return
         self._messages.add(data)
         self._process_buffer() if self._turn is None else self._update_flow_control()
@@ -158,9 +158,9 @@ class Connection(asyncio.Protocol):
     # --- messages ------------------------------------------------------------------------------------
 
     @property
-    def ahead(self) -> int:
+    def buffered_bytes(self) -> int:
         """Return the number of bytes received but not yet consumed."""
-        return self._messages.waiting + (0 if self._upload is None else self._upload.waiting)
+        return self._messages.waiting + (0 if self._upload is None else self._upload.buffered_bytes)
 
     def _process_buffer(self) -> None:
         """Process the buffered bytes."""
@@ -174,10 +174,10 @@ class Connection(asyncio.Protocol):
         """Handle buffered requests until one has to wait or it is time to yield to other connections."""
         messages, settings = self._messages, self._listener.settings
         try:
-            for _ in range(_ANSWERS_PER_TURN):
+            for _ in range(_RESPONSES_PER_ITERATION):
                 if self.state > states.BODY or self.stalled is not None:
                     break
-                head = messages.read(settings.head_bytes_max, settings.request_bytes_max)
+                head = messages.read_message(settings.head_bytes_max, settings.request_bytes_max)
                 if head is None:
                     self._wait_for_more()
                     break
@@ -198,7 +198,7 @@ class Connection(asyncio.Protocol):
             if messages.has_begun:
                 self._set_deadline(timeouts.head, keep=True)
             return
-        self._held = self._listener.hold(self._held, messages.kept)
+        self._held = self._listener.reserve_body_bytes(self._held, messages.kept)
         if self.state is states.HEAD:
             self.state = states.BODY_EXPECTED[self.state]
             self.has_spoken = True
@@ -210,8 +210,12 @@ class Connection(asyncio.Protocol):
 
     def _update_flow_control(self) -> None:
         """Pause reading while the client is too far ahead of its responses or its upload's consumer, then resume."""
-        most = _AHEAD_BYTES_LOW if self._is_paused else _AHEAD_BYTES_MAX
-        if self.state >= states.PASSED or self._is_paused == (self.ahead > most) or self.transport.is_closing():
+        most = _READ_AHEAD_BYTES_LOW if self._is_paused else _READ_AHEAD_BYTES_MAX
+        if (
+            self.state >= states.RELAYING
+            or self._is_paused == (self.buffered_bytes > most)
+            or self.transport.is_closing()
+        ):
             return
         self._is_paused = not self._is_paused
         self.transport.pause_reading() if self._is_paused else self.transport.resume_reading()
@@ -222,11 +226,11 @@ class Connection(asyncio.Protocol):
 
     def _send_continue(self) -> None:
         """Send `100 Continue` for an upload, unless its body has already started to arrive."""
-        if self.state is states.UPLOADING and not self.ahead:
+        if self.state is states.UPLOADING and not self.buffered_bytes:
             self.transport.write(_CONTINUE)
 
-    def _feed_upload(self, upload: Incoming) -> None:
-        if self._messages.feed(upload, is_chunked=upload.length is None):
+    def _feed_upload(self, upload: IncomingUpload) -> None:
+        if self._messages.feed_body(upload, is_chunked=upload.length is None):
             self._upload = None
             self.state = states.UPLOAD_READ[self.state]
             self.deadline = 0.0  # the handler that has the body is responsible for its own timeout
@@ -234,35 +238,35 @@ class Connection(asyncio.Protocol):
             if self._messages.waiting:
                 self._turn = self._listener.loop.call_soon(self._process_buffer)
             elif self.has_ended:
-                upload.fail(WireError(400, _CUT_SHORT))
+                upload.fail(WireError(400, _BODY_TRUNCATED))
             self.deadline = upload.pace.deadline(self._listener.loop.time())
         self._update_flow_control()
 
     # --- responses -----------------------------------------------------------------------------------
 
-    def _respond(self, head: Head) -> None:
+    def _respond(self, head: RequestHead) -> None:
         listener, body = self._listener, self._messages.body
         self._messages.body = b""  # an idle connection must not retain its last body
         self.deadline = 0.0
         self.has_spoken = True
         if body is None:
-            pace = Pace(listener.loop.time(), listener.settings.timeouts.body)
-            self._upload = Incoming(head, pace, self._send_continue, self._update_flow_control)
-        answer = listener.responder.begin(head, body or b"", self, self._upload)
+            pace = TransferRate(listener.loop.time(), listener.settings.timeouts.body)
+            self._upload = IncomingUpload(head, pace, self._send_continue, self._update_flow_control)
+        answer = listener.responder.start_response(head, body or b"", self, self._upload)
         if isinstance(answer, EncodedResponse):
             self._release_body()
             self._send(head, answer)
             return
         self._task = listener.loop.create_task(self._await_and_send(head, answer))
-        self._task.add_done_callback(self._answered)
+        self._task.add_done_callback(self._on_request_done)
         if self._upload is None:
-            self.state = states.BEGUN[self.state]
+            self.state = states.REQUEST_STARTED[self.state]
             self._set_deadline(listener.settings.request_seconds_max)
         else:
-            self.state = states.UPLOAD_BEGUN[self.state]
+            self.state = states.UPLOAD_STARTED[self.state]
             self._feed_upload(self._upload)
 
-    async def _await_and_send(self, head: Head, work: Coroutine[Any, Any, EncodedResponse]) -> None:
+    async def _await_and_send(self, head: RequestHead, work: Coroutine[Any, Any, EncodedResponse]) -> None:
         answer = await work
         if self._held:
             self._release_body()
@@ -271,23 +275,25 @@ class Connection(asyncio.Protocol):
             self._send(head, answer)
             return
         closes = self._listener.is_draining or not (head.keeps_alive and head.knows_chunks)
-        if self.state >= states.PASSED or self.transport.is_closing():
+        if self.state >= states.RELAYING or self.transport.is_closing():
             pieces.close()
-        elif await send(self, head, answer, pieces, self._listener, closes=closes):
+        elif await send_stream(self, head, answer, pieces, self._listener, closes=closes):
             if closes:
                 self.close()
             else:
-                self.state = states.SENT[self.state]
+                self.state = states.RESPONSE_SENT[self.state]
                 self._set_deadline(self._listener.settings.timeouts.idle)
 
-    def _send(self, head: Head | None, answer: EncodedResponse) -> None:
+    def _send(self, head: RequestHead | None, answer: EncodedResponse) -> None:
         """Write a response. If `head` is None, close the connection afterwards."""
-        if self.state >= states.PASSED or self.transport.is_closing():
+        if self.state >= states.RELAYING or self.transport.is_closing():
             return
         listener = self._listener
         closes = head is None or not head.keeps_alive or listener.is_draining or self._upload is not None
         is_head = head is not None and head.method == "HEAD"
-        data = wire(answer, listener.fixed[answer.status], listener.date(), closes=closes, is_head=is_head)
+        data = serialize_response(
+            answer, listener.fixed[answer.status], listener.date(), closes=closes, is_head=is_head
+        )
         if closes or self._messages.waiting:
             self.transport.write(data)
         else:
@@ -298,29 +304,34 @@ class Connection(asyncio.Protocol):
         elif closes:
             self.close()
         else:
-            self.state = states.SENT[self.state]
+            self.state = states.RESPONSE_SENT[self.state]
             if self.stalled is None:
                 self._set_deadline(listener.settings.timeouts.idle)
 
-    def _answered(self, task: asyncio.Task[None]) -> None:
+    def _on_request_done(self, task: asyncio.Task[None]) -> None:
         self._task = None
         if self._held:
             self._release_body()
         if task.cancelled():
-            self._send(None, of_errors(503, (TIMED_OUT,)) if task.cancelling() else of_errors(500, (INTERNAL_ERROR,)))
+            self._send(
+                None,
+                build_error_response(503, (TIMED_OUT,))
+                if task.cancelling()
+                else build_error_response(500, (INTERNAL_ERROR,)),
+            )
         elif (error := task.exception()) is not None:
-            self._listener.report(error)
+            self._listener.log_unsent_error(error)
             self.transport.abort()
-        if self.state is states.GONE:
-            self._listener.forget(self)
-        elif self.state is states.ANSWERED:
+        if self.state is states.DISCONNECTED:
+            self._listener.unregister_connection(self)
+        elif self.state is states.RESPONDED:
             self.state = states.TASK_ENDED[self.state]
             if self.has_ended or self._is_paused or self._messages.waiting:
                 self._handle_requests()
 
     def _release_body(self) -> None:
         """Return the body's bytes to the listener's budget, which they count against until the request is handled."""
-        self._held = self._listener.hold(self._held, 0)
+        self._held = self._listener.reserve_body_bytes(self._held, 0)
 
     def flush(self) -> None:
         """Write the response that was held back for batching with other connections."""
@@ -341,10 +352,10 @@ class Connection(asyncio.Protocol):
         self._messages.clear()
         self._release_body()
         if not self.transport.is_closing():
-            answer = of_errors(error.status, error.messages, headers_of(error))
+            answer = build_error_response(error.status, error.messages, get_error_headers(error))
             is_head = head is not None and head.method == "HEAD"
             self.transport.write(
-                wire(answer, listener.fixed[error.status], listener.date(), closes=True, is_head=is_head)
+                serialize_response(answer, listener.fixed[error.status], listener.date(), closes=True, is_head=is_head)
             )
             self._discard_remaining_input()
 
@@ -355,12 +366,12 @@ class Connection(asyncio.Protocol):
         if self.has_ended or self._listener.is_draining:
             self.close()
             return
-        self.state = states.REST_REFUSED[self.state]
+        self.state = states.REQUEST_REJECTED[self.state]
         if self._is_paused:
             self.transport.resume_reading()
         if self.transport.can_write_eof():
             self.transport.write_eof()
-        self._set_deadline(_REFUSED_SECONDS)
+        self._set_deadline(_LINGER_SECONDS)
 
     # --- limits --------------------------------------------------------------------------------------
 
@@ -373,7 +384,7 @@ class Connection(asyncio.Protocol):
         elif at:
             self.deadline = min(self.deadline or at, at)
 
-    def expire(self) -> None:
+    def handle_timeout(self) -> None:
         """Handle an expired deadline: cancel the in-flight request or close the connection."""
         if self._task is not None and self._task.done():
             return  # finished in this loop iteration; the deadline belongs to what follows
@@ -381,17 +392,17 @@ class Connection(asyncio.Protocol):
         if self._upload is not None:
             self._upload.fail(WireError(408, _TOO_LATE))
         elif self._task is not None:
-            self.cancel()
-        elif self.state >= states.PASSED or self.stalled is not None:
+            self.cancel_request()
+        elif self.state >= states.RELAYING or self.stalled is not None:
             self.transport.abort()
         elif self.state is states.BODY or self._messages.waiting:
             self._reject_request(WireError(408, _TOO_LATE))
         else:
             self.close()
 
-    def release(self) -> bytes:
+    def detach_transport(self) -> bytes:
         """Hand the transport over to the caller and return the bytes received after the head."""
-        self.state = states.PASSED_ON[self.state]
+        self.state = states.RELAY_STARTED[self.state]
         self._upload = None
         self.transport.pause_reading()
         return self._messages.clear()
@@ -401,7 +412,7 @@ class Connection(asyncio.Protocol):
         """Return whether a request is in flight."""
         return self._task is not None
 
-    def cancel(self) -> None:
+    def cancel_request(self) -> None:
         """Cancel the in-flight request. Writes that it has already issued may still take effect."""
         if self._task is not None:
             self._task.cancel()

@@ -11,16 +11,16 @@ from typing import Final
 import structlog
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.forwarded_for import is_within
+from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.responder import Responder
 from strongroom_node.http.response import DateLine
-from strongroom_node.http.server.acceptor import Acceptor, Deal, Peer
-from strongroom_node.http.server.connection import Connection
+from strongroom_node.http.server.acceptor import Acceptor, DispatchConnection, Peer
+from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.outbox import Outbox
-from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp, share
-from strongroom_node.http.server.tls import load_certificates, make_context
+from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp, duplicate_socket
+from strongroom_node.http.server.tls import create_tls_context, load_certificates
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.http.static_headers import FixedLines
+from strongroom_node.http.static_headers import StaticHeaderCache
 from strongroom_node.http.wire import states
 
 BODIES_BYTES_MAX: Final = 256 << 20
@@ -29,10 +29,10 @@ BODIES_BYTES_MAX: Final = 256 << 20
 _SMALL_BODY_BYTES: Final = 64 << 10
 """Bodies up to this size are accepted even when the budget is exhausted."""
 
-_SILENT_SECONDS: Final = 10.0
+_UNUSED_CONNECTION_SECONDS: Final = 10.0
 """A connection that was active this recently may be about to send another request, so it is not evicted."""
 
-_ROOM_SHARE: Final = 64
+_EVICTION_BATCH_DIVISOR: Final = 64
 """At the connection limit, one in this many connections may be evicted at once."""
 
 _CANCEL_SECONDS: Final = 1.0
@@ -49,14 +49,14 @@ class Listener:
         settings = responder.settings
         self.responder = responder
         self.loop = asyncio.get_running_loop()
-        self.context: ssl.SSLContext | None = None if settings.tls is None else make_context(settings.tls)
+        self.context: ssl.SSLContext | None = None if settings.tls is None else create_tls_context(settings.tls)
         self.date = DateLine(now)
         self.outbox = Outbox(self.loop)
         self.is_draining = False
         self._is_closed = False
         self.body_bytes = 0
         self._emptied = asyncio.Event()
-        self.connections: dict[Connection, None] = {}
+        self.connections: dict[HTTPConnection, None] = {}
         """An ordered set of the connections, oldest first."""
         self._servers: list[asyncio.Server] = []
         self._acceptor: Acceptor | None = None
@@ -64,14 +64,14 @@ class Listener:
         self._sweeper: asyncio.TimerHandle | None = None
         self._use_settings(settings)
 
-    def apply(self, settings: ListenerSettings) -> None:
+    def apply_settings(self, settings: ListenerSettings) -> None:
         """Apply new settings from the next request on. The address does not change."""
-        self.responder.apply(settings)
+        self.responder.apply_settings(settings)
         self._use_settings(settings)
 
     def _use_settings(self, settings: ListenerSettings) -> None:
         self.settings = settings
-        self.fixed = FixedLines(settings)
+        self.fixed = StaticHeaderCache(settings)
 
     @property
     def port(self) -> int:
@@ -84,7 +84,7 @@ class Listener:
         return port
 
     @property
-    def tls_seconds(self) -> tuple[float | None, float | None]:
+    def tls_timeouts(self) -> tuple[float | None, float | None]:
         """Return the TLS handshake and shutdown timeouts, or None for both without TLS.
 
         The shutdown includes flushing what the client has not read yet, which may be most of the last response.
@@ -93,34 +93,34 @@ class Listener:
         return (None, None) if self.context is None else (timeouts.tls_handshake, timeouts.write or None)
 
     @property
-    def waits_for_clients(self) -> bool:
+    def needs_handshake(self) -> bool:
         """Return whether a client must send a PROXY header or a TLS handshake before its connection is set up."""
         return self.context is not None or self.settings.proxy_protocol is not None
 
     # --- lifecycle -----------------------------------------------------------------------------------
 
-    async def start(self, deal: Deal | None = None) -> None:
+    async def start(self, deal: DispatchConnection | None = None) -> None:
         """Bind and accept. `deal` may pass connections to other processes. Raises OSError naming the address."""
         settings = self.settings
         if settings.path is not None:
             self._unix_socket = UnixSocket(settings.path, settings)
-        if deal is not None or self.waits_for_clients:
+        if deal is not None or self.needs_handshake:
             self._acceptor = Acceptor(self, self._open_sockets(), deal)
         else:
             serve = self.loop.create_server if self._unix_socket is None else self.loop.create_unix_server
             for bound in self._open_sockets():
-                self._servers.append(await serve(lambda: Connection(self), sock=bound, backlog=BACKLOG))
+                self._servers.append(await serve(lambda: HTTPConnection(self), sock=bound, backlog=BACKLOG))
         self._sweep_periodically()
 
-    def attend(self) -> None:
-        """Serve only connections given to `welcome`. Replaces `start`."""
+    def start_without_socket(self) -> None:
+        """Serve only connections given to `adopt_connection`. Replaces `start`."""
         self._acceptor = Acceptor(self, ())
         self._sweep_periodically()
 
-    def welcome(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
+    def adopt_connection(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
         if self._acceptor is not None and not self._is_closed:
-            self._acceptor.welcome(client, peer, is_inside=is_inside)
+            self._acceptor.adopt_connection(client, peer, is_inside=is_inside)
         else:
             client.close()
 
@@ -130,7 +130,7 @@ class Listener:
         self._unix_socket.socket.listen(BACKLOG)
         return [self._unix_socket.socket]
 
-    def reload(self) -> None:
+    def reload_certificates(self) -> None:
         """Reload the certificates. If this raises TLSInvalid, the old ones stay in use."""
         if self.context is not None and self.settings.tls is not None:
             load_certificates(self.context, self.settings.tls)
@@ -151,9 +151,9 @@ class Listener:
                 connection.close()
         await self._wait_until_empty(seconds)
         for connection in list(self.connections):
-            connection.cancel() if connection.is_busy else connection.transport.abort()
+            connection.cancel_request() if connection.is_busy else connection.transport.abort()
         await self._wait_until_empty(_CANCEL_SECONDS)
-        acceptor.give_up()
+        acceptor.cancel_pending()
         if self._sweeper is not None:
             self._sweeper.cancel()
         if self._unix_socket is not None:
@@ -163,7 +163,7 @@ class Listener:
         """Close the listening sockets, but serve the clients in their backlogs, which consider themselves connected."""
         if self._acceptor is None:
             bound = [one for server in self._servers for one in server.sockets]
-            self._acceptor = Acceptor(self, [share(one.fileno()) for one in bound])
+            self._acceptor = Acceptor(self, [duplicate_socket(one.fileno()) for one in bound])
             for server in self._servers:
                 server.close()
         self._acceptor.close()
@@ -177,11 +177,11 @@ class Listener:
 
     def _has_pending_connections(self) -> bool:
         """Return whether any connection is still pending."""
-        return not self._is_closed and self._acceptor is not None and self._acceptor.is_busy
+        return not self._is_closed and self._acceptor is not None and self._acceptor.has_pending
 
     # --- connections ---------------------------------------------------------------------------------
 
-    def admit(self, connection: Connection) -> bool:
+    def register_connection(self, connection: HTTPConnection) -> bool:
         """Register a new connection. At the connection limit, evict the connections that have been idle longest.
 
         Return False if none can be evicted or the listener is closed.
@@ -194,25 +194,25 @@ class Listener:
 
     def _evict_idle(self, most: int) -> bool:
         """Evict a batch of idle connections, unused ones first. Finding a batch costs no more than finding one."""
-        before = self.loop.time() - _SILENT_SECONDS
+        before = self.loop.time() - _UNUSED_CONNECTION_SECONDS
         silent = [one for one in self.connections if not (one.is_busy or (one.has_spoken and one.since > before))]
         silent.sort(key=lambda connection: (connection.has_spoken, connection.since))
-        for connection in silent[: 1 + most // _ROOM_SHARE]:
+        for connection in silent[: 1 + most // _EVICTION_BATCH_DIVISOR]:
             self.connections.pop(connection, None)
             connection.transport.abort()
         return bool(silent)
 
-    def forget(self, connection: Connection) -> None:
+    def unregister_connection(self, connection: HTTPConnection) -> None:
         """Unregister a closed connection."""
         self.connections.pop(connection, None)
-        self.note_end()
+        self.notify_if_drained()
 
-    def note_end(self) -> None:
+    def notify_if_drained(self) -> None:
         """Wake `drain` if the last open or pending connection has gone."""
         if self.is_draining and not self.connections and not self._has_pending_connections():
             self._emptied.set()
 
-    def hold(self, before: int, after: int) -> int:
+    def reserve_body_bytes(self, before: int, after: int) -> int:
         """Change a body's share of the memory budget from `before` to `after` bytes. Raises WireError (503)."""
         total = self.body_bytes + after - before
         most = self.settings.request_bytes_max
@@ -221,16 +221,16 @@ class Listener:
         self.body_bytes = total
         return after
 
-    def sweep(self, now: float) -> None:
+    def expire_connections(self, now: float) -> None:
         """Time out the connections whose deadline is before `now`, in seconds of the loop's clock."""
         for connection in [c for c in self.connections if 0 < c.deadline < now]:
-            connection.expire()
+            connection.handle_timeout()
 
     def _sweep_periodically(self) -> None:
-        self.sweep(self.loop.time())
+        self.expire_connections(self.loop.time())
         self._sweeper = self.loop.call_later(self.settings.timeouts.sweep, self._sweep_periodically)
 
-    def report(self, error: BaseException) -> None:
+    def log_unsent_error(self, error: BaseException) -> None:
         """Log an error for which no response could be sent."""
         _log.error("connection failed", error=type(error).__name__)
 
@@ -239,6 +239,6 @@ class Listener:
         rule = self.settings.proxy_protocol
         if rule is None or rule.behavior == "use_always":
             return rule is not None
-        if is_within(address, rule.authorized):
+        if is_in_networks(address, rule.authorized):
             return True
         return False if rule.behavior == "allow_authorized" else None

@@ -8,7 +8,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from strongroom_node.http.server.connection import Connection
+    from strongroom_node.http.server.connection import HTTPConnection
 
 
 class Outbox:
@@ -16,11 +16,11 @@ class Outbox:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._waiting: list[Connection] = []
+        self._waiting: list[HTTPConnection] = []
         self._is_alone = False
         self._sent_at = 0.0
 
-    def add(self, connection: "Connection") -> None:
+    def add(self, connection: "HTTPConnection") -> None:
         """Call `connection.flush` now or in the next loop iteration."""
         if self._is_alone and not self._waiting:
             # The loop's clock is constant within an iteration, so an equal time may mean a second response in it.

@@ -4,13 +4,13 @@ import asyncio
 import socket
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.http.wire.head import Head
+from strongroom_node.http.wire.head import RequestHead
 
 if TYPE_CHECKING:
-    from strongroom_node.http.server.connection import Connection
+    from strongroom_node.http.server.connection import HTTPConnection
 
 
-class _End(asyncio.Protocol):
+class _RelayEnd(asyncio.Protocol):
     """One of the relay's two transports. It is read only as fast as the other one can be written."""
 
     def __init__(self, transport: Any = None) -> None:
@@ -18,7 +18,7 @@ class _End(asyncio.Protocol):
         self.is_done = asyncio.Event()
         """Set when this side has finished sending."""
         self.ended = asyncio.Event()
-        self.other: _End
+        self.other: _RelayEnd
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = transport
@@ -51,10 +51,10 @@ class _End(asyncio.Protocol):
             self.other.transport.abort()
 
 
-class _Client(_End):
+class _ClientEnd(_RelayEnd):
     """The client's side. As on any connection, the listener aborts a client that stops reading."""
 
-    def __init__(self, connection: "Connection") -> None:
+    def __init__(self, connection: "HTTPConnection") -> None:
         super().__init__(connection.transport)
         self._connection = connection
 
@@ -68,9 +68,9 @@ class _Client(_End):
         super().resume_writing()
 
 
-async def relay(connection: "Connection", arrived: bytes, inner: socket.socket) -> None:
+async def relay_connection(connection: "HTTPConnection", arrived: bytes, inner: socket.socket) -> None:
     """Relay the connection through `inner` until both sides have closed. `arrived` holds the bytes already received."""
-    near, far = _Client(connection), _End()
+    near, far = _ClientEnd(connection), _RelayEnd()
     near.other, far.other = far, near
     connection.deadline = 0.0
     try:
@@ -91,7 +91,7 @@ async def relay(connection: "Connection", arrived: bytes, inner: socket.socket) 
         connection.connection_lost(None)
 
 
-def message_bytes(head: Head, body: bytes | None) -> bytes:
+def serialize_request(head: RequestHead, body: bytes | None) -> bytes:
     """Serialize a parsed request. If `body` is None, return only the head; the body is relayed as it arrives."""
     version = "1.1" if head.knows_chunks else "1.0"
     lines = [

@@ -67,7 +67,7 @@ def _set_nonblocking(bound: socket.socket) -> socket.socket:
     return bound
 
 
-def share(descriptor: int) -> socket.socket:
+def duplicate_socket(descriptor: int) -> socket.socket:
     """Duplicate a socket, so that it stays usable after its original owner closes it."""
     return _set_nonblocking(socket.socket(fileno=os.dup(descriptor)))
 

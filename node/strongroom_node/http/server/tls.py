@@ -7,7 +7,7 @@ from typing import Final
 from cryptography import x509
 
 from strongroom_node.config.cipher_suites import OF_TLS_13, OFFERED
-from strongroom_node.http.server.client_certificates import ask_any
+from strongroom_node.http.server.client_certificates import request_client_certificate
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.certificates import load_certificate_files, trust_file
 from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_of
@@ -36,7 +36,7 @@ class ServerContext(ssl.SSLContext):
     """The certificate's `not_before` and `not_after` in Unix seconds, or None if they cannot be parsed."""
 
 
-def make_context(settings: TLSSettings) -> ServerContext:
+def create_tls_context(settings: TLSSettings) -> ServerContext:
     """Create a server context. Raises TLSInvalid naming the offending file or setting."""
     context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
     _configure_context(context, settings)
@@ -87,14 +87,16 @@ def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> No
         if settings.client_ca is None:
             raise TLSInvalid("tls_require_and_verify_client_cert needs tls_client_ca_file")
         context.verify_mode = ssl.CERT_REQUIRED
-    elif settings.asks_client_certificate and not ask_any(context) and settings.client_ca is not None:
+    elif (
+        settings.asks_client_certificate and not request_client_certificate(context) and settings.client_ca is not None
+    ):
         context.verify_mode = ssl.CERT_OPTIONAL
 
 
 def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
     """Reload the certificate, key and client CA for new handshakes. Open connections are unaffected.
 
-    `context` must come from `make_context`. Raises TLSInvalid without changing anything.
+    `context` must come from `create_tls_context`. Raises TLSInvalid without changing anything.
     """
     if not isinstance(context, ServerContext):
         raise TypeError("only a context of make_context can take up other certificates")

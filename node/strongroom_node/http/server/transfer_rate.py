@@ -12,7 +12,7 @@ A slower download of one gigabyte would pin pages of the store for more than a w
 """
 
 
-class Pace:
+class TransferRate:
     """The progress of a transfer and the deadline for its next bytes. Times are monotonic seconds."""
 
     __slots__ = ("_began", "_moved", "_paused_at", "idle_seconds_max")
@@ -24,7 +24,7 @@ class Pace:
         self._paused_at: float | None = None
         self.idle_seconds_max = idle_seconds_max
 
-    def move(self, count: int) -> None:
+    def record_bytes(self, count: int) -> None:
         """Record `count` more transferred bytes."""
         self._moved += count
 

@@ -9,17 +9,17 @@ _CHUNK_LINE: Final = re.compile(rb"([0-9A-Fa-f]+)(?:[ \t]*;[^\r\n\x00]*)?")
 _TRAILER_LINE: Final = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+:[^\r\n\x00]*")
 _CHUNK_LINE_BYTES_MAX: Final = 256
 _TRAILER_BYTES_MAX: Final = 8192
-CHUNKS_FREE: Final = 16_384
+SMALL_CHUNKS_MAX: Final = 16_384
 CHUNK_BYTES_MEAN_MIN: Final = 64
-"""Minimum average chunk size beyond the first `CHUNKS_FREE` chunks.
+"""Minimum average chunk size beyond the first `SMALL_CHUNKS_MAX` chunks.
 
 A chunk costs 1 us regardless of its size, so an unauthenticated 32 MiB body in one-byte chunks would take half a
 minute. With this limit it takes half a second, about as long as JSON.
 """
-TOO_LARGE: Final = "http: request body too large"
+BODY_TOO_LARGE: Final = "http: request body too large"
 
 
-class SizedBody:
+class SizedBodyParser:
     """A body with a declared length."""
 
     __slots__ = ("_data", "_missing")
@@ -41,17 +41,17 @@ class SizedBody:
         self._missing -= len(taken)
         return None if self._missing else end
 
-    def take(self) -> bytes:
+    def take_all(self) -> bytes:
         """Return the entire body once it is complete."""
         return bytes(self._data)
 
-    def release(self) -> bytes:
+    def take_received(self) -> bytes:
         """Remove and return the bytes received since the last call."""
         data, self._data = bytes(self._data), bytearray()
         return data
 
 
-class ChunkedBody:
+class ChunkedBodyParser:
     """A chunked body (RFC 9112, section 7.1). Extensions and trailers are ignored.
 
     Raises WireError 400 for malformed input or too many small chunks, and 413 above `bytes_max` (0 or less means no
@@ -95,16 +95,16 @@ class ChunkedBody:
             if line_end < 0:
                 self._buffer_partial_line(data[at:])
                 return None
-            is_last = self._line(data[at:line_end])
+            is_last = self._parse_line(data[at:line_end])
             at = line_end + 2
             if is_last:
                 return at - before
 
-    def take(self) -> bytes:
+    def take_all(self) -> bytes:
         """Return the entire body once it is complete."""
         return bytes(self._data)
 
-    def release(self) -> bytes:
+    def take_received(self) -> bytes:
         """Remove and return the bytes received since the last call."""
         data, self._data = bytes(self._data), bytearray()
         return data
@@ -116,7 +116,7 @@ class ChunkedBody:
             raise WireError(400, "malformed chunk")
         self._rest = tail
 
-    def _line(self, line: bytes) -> bool:
+    def _parse_line(self, line: bytes) -> bool:
         """Parse one line and return whether it ends the body."""
         if self._state == "data end":
             if line:
@@ -134,9 +134,9 @@ class ChunkedBody:
         self._chunk_missing = int(match[1], 16)
         self._size += self._chunk_missing
         if self._size > self._bytes_max > 0:
-            raise WireError(413, TOO_LARGE)
+            raise WireError(413, BODY_TOO_LARGE)
         self._chunks += 1
-        if self._chunks > CHUNKS_FREE + self._size // CHUNK_BYTES_MEAN_MIN:
+        if self._chunks > SMALL_CHUNKS_MAX + self._size // CHUNK_BYTES_MEAN_MIN:
             raise WireError(400, "chunks are too small")
         self._state = "data" if self._chunk_missing else "trailer"
         return False

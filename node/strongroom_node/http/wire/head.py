@@ -32,7 +32,7 @@ _MALFORMED: Final = "malformed HTTP request"
 _OLD_WEBSOCKET: Final = "Sec-WebSocket-Key1"
 """A client that sends this header sends eight more bytes after the head, which no length accounts for."""
 
-_ONCE: Final = frozenset(
+_SINGLE_VALUE_HEADERS: Final = frozenset(
     {
         "content-length",
         "content-location",
@@ -48,7 +48,14 @@ _ONCE: Final = frozenset(
 )
 """Headers that may appear only once (RFC 9110). Given two values, a proxy might have used the other one."""
 
-_READ: Final = _ONCE | {"authorization", "connection", "expect", "forwarded", "x-forwarded-for", "x-real-ip"}
+_INTERPRETED_HEADERS: Final = _SINGLE_VALUE_HEADERS | {
+    "authorization",
+    "connection",
+    "expect",
+    "forwarded",
+    "x-forwarded-for",
+    "x-real-ip",
+}
 """Headers that this server interprets, in addition to those that start with `x-vault-`."""
 
 _LATER_VERSIONS: Final = frozenset(b"HTTP/1.%d" % minor for minor in range(2, 10))
@@ -59,11 +66,11 @@ _PLAIN: Final = re.compile(rb"(GET|LIST|POST|PUT|DELETE) (/[\w/.~%?=&+:@,*-]*+) 
 _AUTHORITY: Final = re.compile(r"https?://[^/?#]+(?=/)", re.IGNORECASE)
 """The scheme and authority of an absolute-form target (RFC 9112, section 3.2.2), as clients send it to a proxy."""
 
-_KEPT_BYTES_MAX: Final = 2048
+_CACHED_HEAD_BYTES_MAX: Final = 2048
 """Size limit for cached headers. Browsers and service meshes send a kilobyte, and most clients a tenth of that."""
 
 
-class Sender(NamedTuple):
+class RequestOptions(NamedTuple):
     """The Vault request options in the headers. Most clients send the same ones with every request."""
 
     token: str
@@ -76,7 +83,7 @@ class Sender(NamedTuple):
         return "<Sender>"
 
 
-class Head:
+class RequestHead:
     """A request line and headers. `target` is as sent, without scheme and host. `length` is None for a chunked body.
 
     `knows_chunks` is true for HTTP/1.1, which allows a chunked response. `sender` caches what `decode` read from the
@@ -95,7 +102,7 @@ class Head:
         self.keeps_alive = keeps_alive
         self.expects_continue = False
         self.knows_chunks = True
-        self.sender: Sender | None = None
+        self.sender: RequestOptions | None = None
 
 
 class HeadParser:
@@ -106,27 +113,27 @@ class HeadParser:
     def __init__(self, headers_max: int) -> None:
         self._headers_max = headers_max
         self._parser: HttpRequestParser | None = None
-        self._seen = _Seen()
+        self._seen = _HeadCallbacks()
         self._lines = b""
-        self._kept: Head | None = None
+        self._kept: RequestHead | None = None
 
-    def parse(self, data: bytes) -> Head:
+    def parse(self, data: bytes) -> RequestHead:
         """Parse the head in `data`, which ends with its first empty line. Raises WireError (400, 405, 417, 505)."""
         kept, lines = self._kept, self._lines
         if kept is not None and data.endswith(lines):
             first = _PLAIN.fullmatch(data, 0, len(data) - len(lines))
             if first is not None:
-                head = Head(first[1].decode(), first[2].decode(), kept.headers, kept.length, keeps_alive=True)
+                head = RequestHead(first[1].decode(), first[2].decode(), kept.headers, kept.length, keeps_alive=True)
                 head.sender = kept.sender
                 return head
         head = self._parse_uncached(data)
         lines = data[data.find(b"\r\n") :]
         is_usual = head.knows_chunks and head.keeps_alive and head.length is not None and not head.expects_continue
-        if is_usual and len(lines) <= _KEPT_BYTES_MAX:
+        if is_usual and len(lines) <= _CACHED_HEAD_BYTES_MAX:
             self._kept, self._lines = head, lines
         return head
 
-    def _parse_uncached(self, data: bytes) -> Head:
+    def _parse_uncached(self, data: bytes) -> RequestHead:
         verb = _read_method(data)
         end = data.find(b"\r\n")
         first = data[:end]
@@ -138,7 +145,7 @@ class HeadParser:
             data = b"GET" + data[len(verb) :]
         seen = self._seen
         if self._parser is None:
-            seen = self._seen = _Seen()
+            seen = self._seen = _HeadCallbacks()
             self._parser = HttpRequestParser(seen)
         seen.parser = parser = self._parser
         seen.headers, seen.target, seen.is_whole = [], b"", False
@@ -162,7 +169,7 @@ class HeadParser:
         return head
 
 
-class _Seen:
+class _HeadCallbacks:
     """Collects the parser's callbacks for one head."""
 
     __slots__ = ("headers", "is_whole", "keeps_alive", "parser", "target")
@@ -185,7 +192,7 @@ class _Seen:
         """
         if not value.isascii() and not _is_utf8(value):
             said = name.lower().decode()
-            if said in _READ or said.startswith("x-vault-"):
+            if said in _INTERPRETED_HEADERS or said.startswith("x-vault-"):
                 raise WireError(400, f"the header {said} is not UTF-8")
             return
         self.headers.append((name.decode(), value.decode().rstrip(" \t")))
@@ -231,7 +238,7 @@ def _require_target(verb: bytes, target: str) -> None:
 def _build_headers(lines: list[tuple[str, str]], headers_max: int) -> CIMultiDictProxy[str]:
     """Build the header map. Raises WireError for too many headers or a repeated singleton header."""
     names = [name.lower() for name, _ in lines]
-    is_repeated = len(set(names)) < len(names) and any(names.count(name) > 1 for name in _ONCE)
+    is_repeated = len(set(names)) < len(names) and any(names.count(name) > 1 for name in _SINGLE_VALUE_HEADERS)
     headers = CIMultiDictProxy(CIMultiDict(lines))
     if len(names) > headers_max or is_repeated or _OLD_WEBSOCKET in headers:
         raise WireError(400, _MALFORMED)
@@ -256,7 +263,7 @@ def _read_body_length(headers: CIMultiDictProxy[str], *, is_11: bool) -> int | N
     return int(declared)
 
 
-def _build_head(verb: bytes, seen: _Seen, version: str, headers_max: int) -> Head:
+def _build_head(verb: bytes, seen: _HeadCallbacks, version: str, headers_max: int) -> RequestHead:
     headers = _build_headers(seen.headers, headers_max)
     target = seen.target.decode()
     if not target.startswith("/"):
@@ -269,7 +276,7 @@ def _build_head(verb: bytes, seen: _Seen, version: str, headers_max: int) -> Hea
     if is_11 and "Host" not in headers:
         raise WireError(400, _MALFORMED)
     length = _read_body_length(headers, is_11=is_11)
-    head = Head(verb.decode("ascii"), target, headers, length, keeps_alive=is_11 and seen.keeps_alive)
+    head = RequestHead(verb.decode("ascii"), target, headers, length, keeps_alive=is_11 and seen.keeps_alive)
     head.knows_chunks = is_11
     if (expectation := headers.get("Expect")) is not None and is_11:
         if expectation.lower() != "100-continue":

@@ -4,15 +4,15 @@ from typing import Final
 
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.settings import HEADERS_MAX
-from strongroom_node.http.upload import Incoming, is_upload
-from strongroom_node.http.wire.body import TOO_LARGE, ChunkedBody, SizedBody
-from strongroom_node.http.wire.head import HEAD_END, Head, HeadParser
+from strongroom_node.http.upload import IncomingUpload, is_upload
+from strongroom_node.http.wire.body import BODY_TOO_LARGE, ChunkedBodyParser, SizedBodyParser
+from strongroom_node.http.wire.head import HEAD_END, HeadParser, RequestHead
 
-_CHUNKED_BYTES_PER_TURN: Final = 8 << 10
+_CHUNKED_BYTES_PER_ITERATION: Final = 8 << 10
 """Chunked bytes parsed before yielding to other connections: at most about 1,400 chunks at 1 to 1.5 us each."""
 
 
-class Messages:
+class MessageReader:
     """The receive buffer of one connection and the message being parsed from it."""
 
     __slots__ = (
@@ -34,15 +34,15 @@ class Messages:
         self._at = 0
         self.waiting = 0
         """Number of buffered bytes that have not been consumed."""
-        self._reading: SizedBody | ChunkedBody = SizedBody(0)
-        self.head: Head | None = None
+        self._reading: SizedBodyParser | ChunkedBodyParser = SizedBodyParser(0)
+        self.head: RequestHead | None = None
         """The head of the message whose body is being received."""
         self.body: bytes | None = b""
-        """The body of the message that `read` last returned. None for an upload, which is consumed through `feed`."""
+        """The body of the latest message. None for an upload, which is consumed through `feed_body`."""
         self.kept = 0
         """Number of bytes received of the current body."""
         self.has_begun = False
-        """After `read` returned None: whether part of a head, or an empty line before one, has arrived."""
+        """After `read_message` returned None: whether part of a head, or an empty line before one, has arrived."""
         self.wants_invitation = False
         """Whether the client is waiting for `100 Continue` and has not started sending the body."""
 
@@ -57,7 +57,7 @@ class Messages:
         self.head, self.kept, self.waiting = None, 0, 0
         return rest
 
-    def read(self, head_bytes_max: int, body_bytes_max: int) -> Head | None:
+    def read_message(self, head_bytes_max: int, body_bytes_max: int) -> RequestHead | None:
         """Return the next message's head once the message is complete or is an upload. Its body is in `body`.
 
         Return None if more data is needed or, when `waiting` is nonzero, to yield to other connections. Raises
@@ -77,17 +77,17 @@ class Messages:
             self.head = head
             self._reading = _create_body_parser(head, body_bytes_max)
             self.wants_invitation = head.expects_continue and not self.waiting
-        if not self.feed(self._reading, is_chunked=head.length is None):
+        if not self.feed_body(self._reading, is_chunked=head.length is None):
             self.kept = self._reading.size
             return None
-        self.body = self._reading.take()
+        self.body = self._reading.take_all()
         self.head, self.kept = None, 0
         return head
 
-    def feed(self, body: SizedBody | ChunkedBody | Incoming, *, is_chunked: bool) -> bool:
+    def feed_body(self, body: SizedBodyParser | ChunkedBodyParser | IncomingUpload, *, is_chunked: bool) -> bool:
         """Feed buffered bytes to a body, up to the limit for one turn. Return whether the body is complete."""
         buffer, at = self._buffer, self._at
-        stop = at + _CHUNKED_BYTES_PER_TURN
+        stop = at + _CHUNKED_BYTES_PER_ITERATION
         if is_chunked and stop < len(buffer):
             end = body.feed(buffer[at:stop], 0)
             self._at = stop if end is None else at + end
@@ -97,7 +97,7 @@ class Messages:
         self.waiting = len(buffer) - self._at
         return end is not None
 
-    def _read_head(self, bytes_max: int) -> Head | None:
+    def _read_head(self, bytes_max: int) -> RequestHead | None:
         buffer, start = self._buffer, self._at
         at = start
         if buffer.startswith(b"\r\n", at):  # RFC 9112, section 2.2: an empty line before a request is ignored
@@ -114,9 +114,9 @@ class Messages:
         return self._parser.parse(buffer if end - at == len(buffer) else buffer[at:end])
 
 
-def _create_body_parser(head: Head, bytes_max: int) -> SizedBody | ChunkedBody:
+def _create_body_parser(head: RequestHead, bytes_max: int) -> SizedBodyParser | ChunkedBodyParser:
     if head.length is None:
-        return ChunkedBody(bytes_max)
+        return ChunkedBodyParser(bytes_max)
     if head.length > bytes_max > 0:
-        raise WireError(413, TOO_LARGE)
-    return SizedBody(head.length)
+        raise WireError(413, BODY_TOO_LARGE)
+    return SizedBodyParser(head.length)

@@ -23,7 +23,7 @@ class NoProxyHeader(Exception):
     """The connection does not start with a PROXY header."""
 
 
-def read_header(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
+def parse_proxy_header(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
     """Return the source address and the header's length, or None if more bytes are needed.
 
     The address is None if the header names no client, as on a proxy's own connection. Raises NoProxyHeader if the bytes

@@ -11,45 +11,49 @@ from enum import IntEnum
 from typing import Final
 
 
-class State(IntEnum):
-    """The state of a connection. From `PASSED` on, it accepts no further requests."""
+class ConnectionState(IntEnum):
+    """The state of a connection. From `RELAYING` on, it accepts no further requests."""
 
     HEAD = 0
     """Between requests, or receiving a head."""
     BODY = 1
     """The head is parsed and the body is being received."""
-    ANSWERING = 2
+    RESPONDING = 2
     """A complete request is being handled."""
     UPLOADING = 3
     """A request is being handled while its body is received."""
-    ANSWERED = 4
+    RESPONDED = 4
     """The response is written. Its task must finish before the next request starts."""
-    PASSED = 5
+    RELAYING = 5
     """Another process serves this connection; this one only relays its bytes."""
-    REFUSED = 6
+    LINGERING = 6
     """The final response is written. Further input is read and discarded for a while."""
     CLOSING = 7
     """Reading has stopped. Written data may still be in transit to the client."""
-    GONE = 8
+    DISCONNECTED = 8
     """The connection is lost. One of its requests may still be in flight."""
 
 
-HEAD, BODY, ANSWERING, UPLOADING, ANSWERED, PASSED, REFUSED, CLOSING, GONE = State
+HEAD, BODY, RESPONDING, UPLOADING, RESPONDED, RELAYING, LINGERING, CLOSING, DISCONNECTED = ConnectionState
 
-Event = dict[State, State]
+Transitions = dict[ConnectionState, ConnectionState]
 
 # A request, from its head to its response.
-BODY_EXPECTED: Final[Event] = {HEAD: BODY}
-BEGUN: Final[Event] = {HEAD: ANSWERING, BODY: ANSWERING, PASSED: PASSED}
-SENT: Final[Event] = {HEAD: HEAD, BODY: HEAD, ANSWERING: ANSWERED}  # a synchronous response skips `BEGUN`
-TASK_ENDED: Final[Event] = {ANSWERED: HEAD}
+BODY_EXPECTED: Final[Transitions] = {HEAD: BODY}
+REQUEST_STARTED: Final[Transitions] = {HEAD: RESPONDING, BODY: RESPONDING, RELAYING: RELAYING}
+RESPONSE_SENT: Final[Transitions] = {
+    HEAD: HEAD,
+    BODY: HEAD,
+    RESPONDING: RESPONDED,
+}  # a synchronous response skips `REQUEST_STARTED`
+TASK_ENDED: Final[Transitions] = {RESPONDED: HEAD}
 
-# An upload. `SENT` has no transition for it, because the rest of its body would be parsed as the next request.
-UPLOAD_BEGUN: Final[Event] = {HEAD: UPLOADING}
-UPLOAD_READ: Final[Event] = {UPLOADING: ANSWERING}
+# An upload. `RESPONSE_SENT` has no transition for it, because the rest of its body would be parsed as the next request.
+UPLOAD_STARTED: Final[Transitions] = {HEAD: UPLOADING}
+UPLOAD_READ: Final[Transitions] = {UPLOADING: RESPONDING}
 
 # Termination. After a malformed request, the start of the next one is unknown.
-REST_REFUSED: Final[Event] = {HEAD: REFUSED, BODY: REFUSED, UPLOADING: REFUSED}
-PASSED_ON: Final[Event] = {HEAD: PASSED, BODY: PASSED}
-CLOSED: Final[Event] = {state: GONE if state is GONE else CLOSING for state in State}
-LOST: Final[Event] = dict.fromkeys(State, GONE)
+REQUEST_REJECTED: Final[Transitions] = {HEAD: LINGERING, BODY: LINGERING, UPLOADING: LINGERING}
+RELAY_STARTED: Final[Transitions] = {HEAD: RELAYING, BODY: RELAYING}
+CLOSED: Final[Transitions] = {state: DISCONNECTED if state is DISCONNECTED else CLOSING for state in ConnectionState}
+LOST: Final[Transitions] = dict.fromkeys(ConnectionState, DISCONNECTED)

@@ -14,7 +14,7 @@ from strongroom_node.config.addresses import split_address
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.http.server.sockets import bind_tcp
-from strongroom_node.http.server.tls import TLSInvalid, make_context
+from strongroom_node.http.server.tls import TLSInvalid, create_tls_context
 from strongroom_node.server.certificates import kept_certificate
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.listeners import settings_of
@@ -59,7 +59,7 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
     settings = settings_of(listener, 0.0).tls
     try:
         if settings is not None:
-            make_context(settings)
+            create_tls_context(settings)
         certificate = x509.load_pem_x509_certificates(Path(listener.tls_cert_file).read_bytes())[0]
     except (TLSInvalid, OSError, ValueError) as error:
         yield failure(about, str(error), "Put the right files there, readable by the user of the server.")

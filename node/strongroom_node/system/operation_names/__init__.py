@@ -10,13 +10,13 @@ from strongroom_node.system.operation_names import auth_methods, secrets_engines
 _PARAMETER: Final = re.compile(r"\{[^}]*\}")
 
 
-def name_of(mount: Mount, pattern: str, verb: str) -> str:
+def get_operation_id(mount: Mount, pattern: str, verb: str) -> str:
     """Return Vault's operation ID for a mount-relative path pattern, or an empty string if Vault has none."""
     below = _PARAMETER.sub("{}", pattern).rstrip("/")
     return _load_names().get((f"{_get_table_prefix(mount)}/{below}".rstrip("/"), verb), "")
 
 
-def variable_of(mount: Mount) -> str:
+def get_mount_parameter(mount: Mount) -> str:
     """Return the name of the path parameter that replaces the mount path in a generic document."""
     return f"{_get_table_prefix(mount).removeprefix('auth/')}_mount_path"
 

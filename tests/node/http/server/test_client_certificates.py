@@ -96,7 +96,7 @@ async def test_keys_that_would_keep_the_node_busy_are_refused(tls, tmp_path):
     ids=["P-521", "brainpool", "Ed25519", "DSA", "RSA"],
 )
 def test_usual_keys(make, usual):
-    assert client_certificates.has_usual_key(Authority().issue(key=make()).der) is usual
+    assert client_certificates.has_cheap_public_key(Authority().issue(key=make()).der) is usual
 
 
 def test_a_diffie_hellman_key_is_rejected_without_being_loaded(monkeypatch):
@@ -104,7 +104,7 @@ def test_a_diffie_hellman_key_is_rejected_without_being_loaded(monkeypatch):
     der = keys.replace_key(Authority().certificate, keys.DH_PUBLIC)
     loaded = []
     monkeypatch.setattr(x509.Certificate, "public_key", loaded.append)
-    assert not client_certificates.has_usual_key(der)
+    assert not client_certificates.has_cheap_public_key(der)
     assert not loaded
 
 
@@ -112,7 +112,7 @@ def test_what_cannot_be_read_has_no_usual_key():
     """An error would go into OpenSSL, which takes it for anything: mostly for a good certificate."""
     version_3, version_2 = b"\xa0\x03\x02\x01\x02", b"\xa0\x03\x02\x01\x01"
     for der in (b"nonsense", Authority().der.replace(version_3, version_2, 1)):
-        assert not client_certificates.has_usual_key(der)
+        assert not client_certificates.has_cheap_public_key(der)
 
 
 async def test_where_openssl_is_out_of_reach_only_known_authorities_are_taken(tls, tmp_path, monkeypatch):

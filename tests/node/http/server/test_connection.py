@@ -135,7 +135,7 @@ async def test_slow_heads_and_bodies():
             client = await node.connect()
             served = await node.connection()
             client.send(data)
-            await node.until(lambda served=served: served.ahead or served.state is states.BODY)
+            await node.until(lambda served=served: served.buffered_bytes or served.state is states.BODY)
             node.sweep()
             assert (await client.reply()).status == 408
             assert await client.is_closed()
@@ -180,7 +180,7 @@ async def test_a_refused_client_that_stays_is_hung_up_on():
         served = await node.connection()
         client.send(b"more nonsense\r\n\r\n")
         node.sweep()
-        await node.until(lambda: served.state is states.GONE)
+        await node.until(lambda: served.state is states.DISCONNECTED)
 
 
 async def test_connections_max():
@@ -224,7 +224,7 @@ async def test_a_request_outlives_its_client(resets):
         await node.core.begun.wait()
         served = await node.connection()
         leave(client, resets)
-        await node.until(lambda: served.state is states.GONE if resets else served.has_ended)
+        await node.until(lambda: served.state is states.DISCONNECTED if resets else served.has_ended)
         assert len(node.listener.connections) == 1  # still counted, still bounded in time
         node.core.go.set()
         await node.until(lambda: not node.listener.connections)
@@ -239,7 +239,7 @@ async def test_a_request_without_a_client_still_times_out(resets):
         await node.core.begun.wait()
         served = await node.connection()
         leave(client, resets)
-        await node.until(lambda: served.state is states.GONE if resets else served.has_ended)
+        await node.until(lambda: served.state is states.DISCONNECTED if resets else served.has_ended)
         node.sweep()
         await node.until(lambda: not node.listener.connections)
         assert node.core.ended == []
@@ -313,12 +313,12 @@ async def test_a_flood_is_bounded_in_memory():
         one = message("GET", "/v1/sys/health", "X: " + "y" * 1000)
         client.send(one * 20_000)  # 20 MB
         await node.until(lambda: not served.transport.is_reading())
-        assert served.ahead < 1 << 20
+        assert served.buffered_bytes < 1 << 20
         node.core.go.set()
         assert (await client.reply()).data["path"] == "first"
         for _ in range(20_000):
             assert (await client.reply()).status == 200
-            assert served.ahead < 1 << 20
+            assert served.buffered_bytes < 1 << 20
         assert await client.is_alive()
 
 
@@ -328,7 +328,7 @@ async def test_a_flood_leaves_others_their_turn():
         served = await node.connection()
         flood = message("GET", "/v1/sys/health") * 1000
         served.data_received(flood)
-        assert served.ahead > len(flood) * 9 // 10
+        assert served.buffered_bytes > len(flood) * 9 // 10
 
 
 async def test_tiny_chunks_leave_others_their_turn():
@@ -337,7 +337,7 @@ async def test_tiny_chunks_leave_others_their_turn():
         served = await node.connection()
         chunks = b"1\r\n \r\n" * 10_000
         served.data_received(_CHUNKED + chunks + b"2\r\n{}\r\n0\r\n\r\n" + message("GET", "/v1/next"))
-        assert served.ahead > len(chunks) * 3 // 4
+        assert served.buffered_bytes > len(chunks) * 3 // 4
         assert (await client.reply()).data["size"] == 10_002
         assert (await client.reply()).data["path"] == "next"
 
@@ -353,11 +353,11 @@ async def test_a_client_that_does_not_read():
         await node.until(lambda: served.stalled and not served.transport.is_reading())
         node.sweep()  # whether or not a request has just been answered, the deadline is not lost
         assert len(node.core.requests) < 50
-        assert served.ahead < 1 << 20
+        assert served.buffered_bytes < 1 << 20
         count = len(node.core.requests)
         await node.until(lambda: not served.is_busy)
         node.sweep()
-        await node.until(lambda: served.state is states.GONE)
+        await node.until(lambda: served.state is states.DISCONNECTED)
         assert len(node.core.requests) == count
 
 
@@ -377,7 +377,7 @@ async def test_a_client_that_reads_late():
 
 async def served_is_idle(node, served):
     await node.until(lambda: not served.stalled and not served.is_busy)
-    return not served.ahead
+    return not served.buffered_bytes
 
 
 async def test_the_real_core():
@@ -419,7 +419,7 @@ async def test_a_client_that_takes_no_last_answer(size):
         client.send(message("GET", "/v1/a", "Connection: close"))
         await node.until(lambda: served.state >= states.CLOSING and not served.is_busy)
         node.sweep()
-        await node.until(lambda: served.state is states.GONE)
+        await node.until(lambda: served.state is states.DISCONNECTED)
 
 
 async def test_unfinished_bodies_together_are_bounded_before_anybody_is_known(monkeypatch):

@@ -87,7 +87,9 @@ async def test_settings_can_change():
     async with edge() as node:
         client = await node.connect()
         assert (await client.get("/v1/sys/in-flight-req")).data["path"]
-        node.listener.apply(replace(node.listener.settings, custom_headers=CUSTOM, in_flight_unauthenticated=True))
+        node.listener.apply_settings(
+            replace(node.listener.settings, custom_headers=CUSTOM, in_flight_unauthenticated=True)
+        )
         answer = await client.get("/v1/sys/in-flight-req")
         assert (answer.json, answer["X-B"]) == ({}, "fine")
 

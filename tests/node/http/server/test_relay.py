@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from strongroom_node.http.server.relay import message_bytes, relay
-from strongroom_node.http.wire.messages import Messages
+from strongroom_node.http.server.relay import relay_connection, serialize_request
+from strongroom_node.http.wire.messages import MessageReader
 
 
 class Connection(asyncio.Protocol):
@@ -39,7 +39,7 @@ async def test_a_client_that_takes_nothing_or_stays_has_a_deadline(ends):
     """The process that answers gives up on it, which nobody would notice here."""
     loop = asyncio.get_running_loop()
     client, connection, ours, theirs = ends
-    relaying = asyncio.create_task(relay(connection, b"", ours))
+    relaying = asyncio.create_task(relay_connection(connection, b"", ours))
     left = 4 << 20
     sending = asyncio.create_task(loop.sock_sendall(theirs, bytes(left)))
     async with asyncio.timeout(60):
@@ -64,7 +64,7 @@ async def test_a_client_that_has_hung_up_already_is_waited_for_by_nobody(ends):
     connection.transport.abort()
     await asyncio.sleep(0)
     async with asyncio.timeout(20):
-        await relay(connection, b"GET", ours)
+        await relay_connection(connection, b"GET", ours)
         assert await loop.sock_recv(theirs, 1) == b""
 
 
@@ -75,9 +75,9 @@ def test_a_message_that_is_passed_on_has_its_body(body, framing):
     start = b"GET /v1/sys/storage/raft/snapshot HTTP/1.1\r\nHost: a\r\n"
     chunks = b"2\r\nab\r\n1\r\nc\r\n" if body else b""
     sent = start + (framing % (len(body), body) if b"%" in framing else framing + chunks + b"0\r\n\r\n")
-    near, far = Messages(), Messages()
+    near, far = MessageReader(), MessageReader()
     near.add(sent)
     head = near.read(1000, 1000)
-    far.add(message_bytes(head, near.body))
+    far.add(serialize_request(head, near.body))
     assert far.read(1000, 1000).method == "GET"
     assert (far.body, far.waiting) == (body, 0)

@@ -6,7 +6,7 @@ import pytest
 import trustme
 from support.edge import edge, message
 
-from strongroom_node.http.server.tls import TLSInvalid, load_certificates, make_context
+from strongroom_node.http.server.tls import TLSInvalid, create_tls_context, load_certificates
 from strongroom_node.http.settings import TLSSettings
 
 EC, RSA = trustme.KeyType.ECDSA, trustme.KeyType.RSA
@@ -51,7 +51,7 @@ async def test_a_certificate_with_another_kind_of_key_replaces_the_old_one(tmp_p
     async with edge(tls=settings(tmp_path)) as node:
         first, _ = await answers(node, authority, name=name)
         write(authority.issue_cert("localhost", key_type=after), tmp_path)
-        node.listener.reload()
+        node.listener.reload_certificates()
         shown = {(await answers(node, authority, name=name, ciphers=ciphers))[0] for ciphers in (None, either)}
         assert len(shown) == 1
         assert first not in shown
@@ -75,11 +75,11 @@ async def test_a_client_authority_is_taken_up_and_the_old_one_dropped(tmp_path, 
     async with edge(tls=tls) as node:
         assert [await is_served(one) for one in (ours, theirs, None)] == [True, False, False]
         (tmp_path / "clients.pem").write_bytes(other.cert_pem.bytes())
-        node.listener.reload()
+        node.listener.reload_certificates()
         assert [await is_served(one) for one in (ours, theirs, None)] == [False, True, False]
         (tmp_path / "clients.pem").write_text("not a certificate")
         with pytest.raises(TLSInvalid, match=r"clients\.pem"):
-            node.listener.reload()
+            node.listener.reload_certificates()
         assert [await is_served(one) for one in (ours, theirs, None)] == [False, True, False]
 
 
@@ -133,7 +133,7 @@ def test_the_file_at_fault_is_named_with_the_reason(tmp_path, authority, name, c
     if content is not None:
         (tmp_path / name).write_bytes(made.get(content, content))
     with pytest.raises(TLSInvalid) as caught:
-        make_context(settings(tmp_path, client_ca=tmp_path / "clients.pem"))
+        create_tls_context(settings(tmp_path, client_ca=tmp_path / "clients.pem"))
     assert str(caught.value).startswith(f"{tmp_path}/{reason}")
 
 
@@ -142,7 +142,7 @@ def test_files_from_windows_are_taken(tmp_path, authority, change):
     write(authority.issue_cert("localhost"), tmp_path)
     for name in ("server.pem", "server.key"):
         (tmp_path / name).write_bytes(change((tmp_path / name).read_bytes()))
-    assert make_context(settings(tmp_path, client_ca=tmp_path / "server.pem"))
+    assert create_tls_context(settings(tmp_path, client_ca=tmp_path / "server.pem"))
 
 
 def test_a_foreign_context_is_refused(tmp_path):
@@ -158,7 +158,7 @@ async def test_pem_files_may_have_any_line_endings(tmp_path, authority, line_end
     for file in tmp_path.iterdir():
         file.write_bytes((b"comment\n" + file.read_bytes()).replace(b"\n", line_end))
     tls = settings(tmp_path, client_ca=tmp_path / "ca.pem", requires_client_certificate=True)
-    assert make_context(tls).life is not None
+    assert create_tls_context(tls).life is not None
     async with edge(tls=tls) as node:
         _, is_served = await answers(node, authority, certificate=authority.issue_cert("client"))
     assert is_served

@@ -13,9 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.edge import Client, Edge, edge, listener_over, message
 
-from strongroom_node.http.server.tls import TLSInvalid, make_context
+from strongroom_node.http.server.tls import TLSInvalid, create_tls_context
 from strongroom_node.http.settings import ProxyProtocol, Timeouts, TLSSettings
-from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, read_header
+from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, parse_proxy_header
 
 
 @pytest.fixture(scope="module")
@@ -117,19 +117,19 @@ async def test_reload(authority, tls, tmp_path):
 
         before, first = await serial()
         write(authority.issue_cert("localhost"), tmp_path)
-        node.listener.reload()
+        node.listener.reload_certificates()
         _, second = await serial()
         assert first != second
         assert await before.is_alive()
         (tmp_path / "server.key").write_text("not a key")
         with pytest.raises(TLSInvalid, match=r"server\.key"):
-            node.listener.reload()
+            node.listener.reload_certificates()
         _, third = await serial()
         assert third == second
         write(trustme.CA().issue_cert("localhost"), tmp_path, "other")  # a key that does not belong to the certificate
         (tmp_path / "server.key").write_bytes((tmp_path / "other.key").read_bytes())
         with pytest.raises(TLSInvalid):
-            node.listener.reload()
+            node.listener.reload_certificates()
         assert (await serial())[1] == second
         assert await before.is_alive()
 
@@ -148,7 +148,7 @@ async def test_reload(authority, tls, tmp_path):
 )
 def test_refused_settings(tls, change):
     with pytest.raises(TLSInvalid):
-        make_context(replace(tls, **change))
+        create_tls_context(replace(tls, **change))
 
 
 def test_encrypted_keys_are_refused_without_a_prompt(tls, tmp_path):
@@ -160,11 +160,11 @@ def test_encrypted_keys_are_refused_without_a_prompt(tls, tmp_path):
     )
     tls.key.write_bytes(locked)
     with pytest.raises(TLSInvalid, match="encrypted"):
-        make_context(tls)
+        create_tls_context(tls)
 
 
 def test_ciphers(tls):
-    context = make_context(
+    context = create_tls_context(
         replace(tls, cipher_suites=("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256"))
     )
     offered = {cipher["name"] for cipher in context.get_ciphers() if cipher["protocol"] == "TLSv1.2"}
@@ -182,7 +182,7 @@ async def test_half_close_under_tls(authority, tls):
 async def test_a_last_answer_under_tls_has_as_much_time_as_any_other(tls):
     """A farewell begins with what the client has not taken: when it is over, that is lost."""
     async with edge(tls=tls, timeouts=Timeouts(write=7)) as node:
-        assert node.listener.tls_seconds == (10, 7)
+        assert node.listener.tls_timeouts == (10, 7)
 
 
 @pytest.mark.parametrize("deal", [None, lambda _client, _peer: False])
@@ -397,7 +397,7 @@ async def test_connections_max_behind_a_proxy():
 )
 def test_any_header(data):
     try:
-        found = read_header(data)
+        found = parse_proxy_header(data)
     except (NoProxyHeader, ProxyHeaderInvalid):
         return
     assert found is None or 0 < found[1] <= len(data)

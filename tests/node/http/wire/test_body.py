@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.wire.body import CHUNK_BYTES_MEAN_MIN, CHUNKS_FREE, ChunkedBody, SizedBody
+from strongroom_node.http.wire.body import CHUNK_BYTES_MEAN_MIN, SMALL_CHUNKS_MAX, ChunkedBodyParser, SizedBodyParser
 
 
 def chunked(*chunks):
@@ -27,48 +27,48 @@ def fed(body, wire, cuts=()):
 def test_chunks_in_pieces(chunks, data):
     wire = chunked(*chunks) + b"GET /"
     cuts = data.draw(st.sets(st.integers(0, len(wire)), max_size=8))
-    body = ChunkedBody(1 << 20)
+    body = ChunkedBodyParser(1 << 20)
     assert fed(body, wire, cuts) == b"GET /"
-    assert body.take() == b"".join(chunks)
+    assert body.take_all() == b"".join(chunks)
 
 
 @given(content=st.binary(min_size=1, max_size=80), data=st.data())
 def test_a_known_length_in_pieces(content, data):
     wire = content + b"GET /"
     cuts = data.draw(st.sets(st.integers(0, len(wire)), max_size=8))
-    body = SizedBody(len(content))
+    body = SizedBodyParser(len(content))
     assert fed(body, wire, cuts) == b"GET /"
-    assert body.take() == content
+    assert body.take_all() == content
 
 
 def test_small_chunks_are_bounded():
-    most = ChunkedBody(1 << 30)
-    assert fed(most, chunked(*[b"x"] * (CHUNKS_FREE - 1))) == b""
+    most = ChunkedBodyParser(1 << 30)
+    assert fed(most, chunked(*[b"x"] * (SMALL_CHUNKS_MAX - 1))) == b""
     with pytest.raises(WireError) as refused:
-        fed(ChunkedBody(1 << 30), chunked(*[b"x"] * 2 * CHUNKS_FREE))
+        fed(ChunkedBodyParser(1 << 30), chunked(*[b"x"] * 2 * SMALL_CHUNKS_MAX))
     assert refused.value.status == 400
 
 
 def test_chunks_of_a_usual_size_are_not():
-    body = ChunkedBody(1 << 30)
-    content = [bytes(CHUNK_BYTES_MEAN_MIN)] * (3 * CHUNKS_FREE)
+    body = ChunkedBodyParser(1 << 30)
+    content = [bytes(CHUNK_BYTES_MEAN_MIN)] * (3 * SMALL_CHUNKS_MAX)
     assert fed(body, chunked(*content)) == b""
-    assert len(body.take()) == 3 * CHUNKS_FREE * CHUNK_BYTES_MEAN_MIN
+    assert len(body.take_all()) == 3 * SMALL_CHUNKS_MAX * CHUNK_BYTES_MEAN_MIN
 
 
 def test_a_large_chunk_pays_for_small_ones():
-    chunks = [bytes(CHUNKS_FREE * CHUNK_BYTES_MEAN_MIN), *[b"x"] * (2 * CHUNKS_FREE - 3)]
-    assert fed(ChunkedBody(1 << 30), chunked(*chunks)) == b""
+    chunks = [bytes(SMALL_CHUNKS_MAX * CHUNK_BYTES_MEAN_MIN), *[b"x"] * (2 * SMALL_CHUNKS_MAX - 3)]
+    assert fed(ChunkedBodyParser(1 << 30), chunked(*chunks)) == b""
     with pytest.raises(WireError):
-        fed(ChunkedBody(1 << 30), chunked(*chunks, *[b"x"] * CHUNKS_FREE))
+        fed(ChunkedBodyParser(1 << 30), chunked(*chunks, *[b"x"] * SMALL_CHUNKS_MAX))
 
 
 def test_a_size_may_have_as_many_zeros_as_it_likes():
     """RFC 9112, 7.1: the value has a bound, not its digits."""
-    body = ChunkedBody(10)
+    body = ChunkedBodyParser(10)
     assert fed(body, b"0000000000000003\r\nabc\r\n" + b"0" * 200 + b"\r\n\r\n") == b""
-    assert body.take() == b"abc"
+    assert body.take_all() == b"abc"
     for size, status in ((b"f" * 9, 413), (b"f" * 250, 413), (b"0" * 300, 400), (b"", 400), (b"0x3", 400)):
         with pytest.raises(WireError) as refused:
-            fed(ChunkedBody(10), size + b"\r\n")
+            fed(ChunkedBodyParser(10), size + b"\r\n")
         assert refused.value.status == status

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from support.edge import message
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.wire.messages import Messages
+from strongroom_node.http.wire.messages import MessageReader
 
 CHUNKED = b"POST /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
 STREAM = (
@@ -22,14 +22,14 @@ STREAM = (
 def read(messages, head_bytes_max=1000, body_bytes_max=1000):
     """Method and body of all messages that are there."""
     found = []
-    while (head := messages.read(head_bytes_max, body_bytes_max)) is not None:
+    while (head := messages.read_message(head_bytes_max, body_bytes_max)) is not None:
         found.append((head.method, messages.body))
     return found
 
 
 @given(st.lists(st.integers(0, len(STREAM)), max_size=8))
 def test_any_pieces_give_the_same_messages(cuts):
-    messages, found, at = Messages(), [], 0
+    messages, found, at = MessageReader(), [], 0
     for cut in [*sorted(cuts), len(STREAM)]:
         messages.add(STREAM[at:cut])
         found += read(messages)
@@ -39,18 +39,18 @@ def test_any_pieces_give_the_same_messages(cuts):
 
 
 def test_what_is_known_of_a_message_that_has_not_come_whole():
-    messages = Messages()
-    assert messages.read(1000, 1000) is None
+    messages = MessageReader()
+    assert messages.read_message(1000, 1000) is None
     assert not messages.has_begun
     messages.add(b"\r\n")
-    assert messages.read(1000, 1000) is None
+    assert messages.read_message(1000, 1000) is None
     assert messages.has_begun
     messages.add(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n")
-    assert messages.read(1000, 1000) is None
+    assert messages.read_message(1000, 1000) is None
     assert messages.wants_invitation
     assert (messages.head.method, messages.kept) == ("POST", 0)
     messages.add(b"abc")
-    assert messages.read(1000, 1000) is None
+    assert messages.read_message(1000, 1000) is None
     assert messages.kept == 3
     messages.add(b"dGET")
     assert read(messages) == [("POST", b"abcd")]
@@ -68,18 +68,18 @@ def test_what_is_known_of_a_message_that_has_not_come_whole():
     ],
 )
 def test_refusals(data, status):
-    messages = Messages()
+    messages = MessageReader()
     messages.add(data)
     with pytest.raises(WireError) as refused:
-        messages.read(150, 100)
+        messages.read_message(150, 100)
     assert refused.value.status == status
 
 
 def test_a_body_in_tiny_chunks_is_read_in_turns():
-    messages = Messages()
+    messages = MessageReader()
     messages.add(CHUNKED + b"1\r\nx\r\n" * 10_000 + b"0\r\n\r\n")
     turns = 1
-    while messages.read(1000, 20_000) is None:
+    while messages.read_message(1000, 20_000) is None:
         assert messages.waiting
         turns += 1
     assert messages.body == b"x" * 10_000
@@ -87,8 +87,8 @@ def test_a_body_in_tiny_chunks_is_read_in_turns():
 
 
 def test_an_upload_is_given_before_its_body():
-    messages = Messages()
+    messages = MessageReader()
     messages.add(b"PUT /v1/sys/storage/raft/snapshot HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nab")
-    assert messages.read(1000, 1).length == 5
+    assert messages.read_message(1000, 1).length == 5
     assert messages.body is None
     assert messages.waiting == 2

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.http.wire import states
-from strongroom_node.http.wire.states import State
+from strongroom_node.http.wire.states import ConnectionState
 
 EVENTS = [value for name, value in vars(states).items() if name.isupper() and isinstance(value, dict)]
 
@@ -19,26 +19,26 @@ def walk(*events):
 
 
 def test_messages_follow_each_other():
-    assert walk(states.SENT) is states.HEAD
-    assert walk(states.BEGUN, states.SENT, states.TASK_ENDED) is states.HEAD
-    assert walk(states.BODY_EXPECTED, states.BEGUN, states.SENT, states.TASK_ENDED) is states.HEAD
-    assert walk(states.UPLOAD_BEGUN, states.UPLOAD_READ, states.SENT, states.TASK_ENDED) is states.HEAD
+    assert walk(states.RESPONSE_SENT) is states.HEAD
+    assert walk(states.REQUEST_STARTED, states.RESPONSE_SENT, states.TASK_ENDED) is states.HEAD
+    assert walk(states.BODY_EXPECTED, states.REQUEST_STARTED, states.RESPONSE_SENT, states.TASK_ENDED) is states.HEAD
+    assert walk(states.UPLOAD_STARTED, states.UPLOAD_READ, states.RESPONSE_SENT, states.TASK_ENDED) is states.HEAD
 
 
 @pytest.mark.parametrize(
     "events",
     [
-        (states.UPLOAD_BEGUN, states.SENT),  # the rest of the body would be read as a message
-        (states.BEGUN, states.BEGUN),  # answers would overtake each other
-        (states.BEGUN, states.BODY_EXPECTED),
-        (states.BEGUN, states.SENT, states.BEGUN),
-        (states.BEGUN, states.SENT, states.SENT),
+        (states.UPLOAD_STARTED, states.RESPONSE_SENT),  # the rest of the body would be read as a message
+        (states.REQUEST_STARTED, states.REQUEST_STARTED),  # answers would overtake each other
+        (states.REQUEST_STARTED, states.BODY_EXPECTED),
+        (states.REQUEST_STARTED, states.RESPONSE_SENT, states.REQUEST_STARTED),
+        (states.REQUEST_STARTED, states.RESPONSE_SENT, states.RESPONSE_SENT),
         (states.BODY_EXPECTED, states.BODY_EXPECTED),  # a body would be read as a head
-        (states.REST_REFUSED, states.BEGUN),
+        (states.REQUEST_REJECTED, states.REQUEST_STARTED),
     ],
 )
 def test_what_cannot_happen(events):
-    assert walk(*events[:-1]) in State
+    assert walk(*events[:-1]) in ConnectionState
     with pytest.raises(KeyError):
         walk(*events)
 
@@ -48,12 +48,12 @@ def test_nothing_leads_back_from_the_end(events):
     state = states.HEAD
     for event in events:
         after = event.get(state, state)
-        assert state < states.PASSED or after >= states.PASSED
-        assert state is not states.GONE or after is states.GONE
+        assert state < states.RELAYING or after >= states.RELAYING
+        assert state is not states.DISCONNECTED or after is states.DISCONNECTED
         state = after
 
 
 def test_any_state_may_be_the_last():
-    for state in State:
-        assert states.LOST[state] is states.GONE
-        assert states.CLOSED[state] in {states.CLOSING, states.GONE}
+    for state in ConnectionState:
+        assert states.LOST[state] is states.DISCONNECTED
+        assert states.CLOSED[state] in {states.CLOSING, states.DISCONNECTED}
