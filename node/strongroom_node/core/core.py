@@ -31,7 +31,7 @@ from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_node.watch.question import DEPOSED, RESTORED, SEALED, Standing
+from strongroom_node.watch.protocol import DEPOSED, RESTORED, SEALED, NodeState
 from strongroom_storage.errors import NotActive, StoreDamaged
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
@@ -105,7 +105,7 @@ class Core:
         self.traffic = Traffic(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
         self.activity = Activity(store.log, self._begin_duties, self._end_duties)
         self.active_since = 0.0
-        store.log.after_apply(parts.watchers.notice)
+        store.log.after_apply(parts.watchers.notify_write)
 
     # --- start and stop
 
@@ -200,7 +200,7 @@ class Core:
 
     async def _end_duties(self) -> None:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
-        self.parts.watchers.dismiss(DEPOSED)
+        self.parts.watchers.end_all(DEPOSED)
         await self.duties.stop()
         self.parts.router.forget()
         self.parts.connections.forget()
@@ -234,7 +234,7 @@ class Core:
 
     def replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
-        self.parts.watchers.dismiss(RESTORED)
+        self.parts.watchers.end_all(RESTORED)
         self.parts.router.forget()
         self.activity.renew()
 
@@ -279,11 +279,11 @@ class Core:
 
     # --- failover
 
-    def _get_watch_state(self) -> Standing:
-        return Standing(self.store.log.era, self.cluster.are_reads_failing)
+    def _get_watch_state(self) -> NodeState:
+        return NodeState(self.store.log.era, self.cluster.are_reads_failing)
 
     async def hand_over(self) -> bool:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
-        self.parts.watchers.end(SEALED)
+        self.parts.watchers.close(SEALED)
         await self._stop_drill()
         return not self.parts.barrier.is_sealed and await self.cluster.hand_over()

@@ -31,7 +31,7 @@ from strongroom_node.quotas.store import QuotaStore
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import Limits
-from strongroom_node.watch.waiting import Watchers
+from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
 
 
@@ -62,7 +62,7 @@ class Parts:
     engine_work: Blocking
     long_work: Blocking
     login_work: Blocking
-    watchers: Watchers
+    watchers: WatchRegistry
 
     def close(self) -> None:
         """Stop the thread pools."""
@@ -126,7 +126,7 @@ def make_parts(
         engine_work=services.engine_work,
         long_work=services.long_work,
         login_work=services.login_work,
-        watchers=Watchers(),
+        watchers=WatchRegistry(),
     )
 
 

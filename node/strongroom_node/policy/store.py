@@ -107,6 +107,10 @@ class PolicyStore:
             return _BUILTIN[name]
         return self._view.get_checked(name, _decode_policy) or _BUILTIN.get(name)
 
+    def get_index(self, name: str) -> int:
+        """Return the index of a policy's last change, or 0 if it is not stored."""
+        return self._view.index_of(name.lower())
+
     async def write(self, name: str, text: str) -> Policy:
         """Create or replace a policy, given in HCL, JSON or base64. Raises BadRequest."""
         if not text:

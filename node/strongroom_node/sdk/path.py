@@ -13,7 +13,8 @@ from strongroom_node.sdk.response import Response
 Handler = Callable[[Any, Request], Awaitable[Response | None]]
 Exists = Callable[[Any, Request], bool]
 Writes = Callable[[Any, Mapping[str, str]], bool]
-Record = Callable[[Any, Mapping[str, str]], str | None]
+Record = Callable[[Any, Mapping[str, str]], str | tuple[str, ...] | int | None]
+Listing = Callable[[Any, Mapping[str, str]], str | None]
 
 _VERBS = {
     Operation.READ: ("GET",),
@@ -68,7 +69,9 @@ class Path:
 
     `record` maps the engine and the URL captures to the key, in the engine's view, of the record that a read depends
     on, or to None if there can be none. `sys/watch` compares its index, so anything that changes the response must
-    write that record.
+    write that record. With several keys, the latest index counts, so deleting one of the records must also write
+    another. For a record outside the engine's view, it returns the index itself. `listing` likewise returns the prefix
+    whose names a LIST returns.
 
     `again` rebuilds the response to a write that another node committed but could not respond to. It uses
     `request.written` and the store, and changes nothing. A path that declares it must have no effects outside the
@@ -108,6 +111,7 @@ class Path:
     help: str = ""
     description: str = ""
     body_bytes_max: int = 0
+    listing: Listing | None = None
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)
@@ -123,6 +127,8 @@ class Path:
             raise ValueError(f"{self.pattern} has a fixed node, so it cannot declare `writes`")
         if self.record is not None and self.read is None:
             raise ValueError(f"{self.pattern} has no read handler, so it cannot declare `record`")
+        if self.listing is not None and self.list is None:
+            raise ValueError(f"{self.pattern} has no list handler, so it cannot declare `listing`")
         if self.sudo and (self.unauthenticated or self.any_token):
             raise ValueError(f"{self.pattern} cannot need sudo and no policy")
         object.__setattr__(self, "needs_policy", not (self.unauthenticated or self.any_token))

@@ -136,6 +136,10 @@ class Records(Generic[T]):
         """Return the key of the record that a request names. Raises UnsupportedPath for an invalid name."""
         return self._key(request.fields[self._field]) if self.folder.endswith("/") else ""
 
+    def locate(self, _engine: Any, captures: Mapping[str, str]) -> str:
+        """Return the storage key of the record that a URL names, for `Path.record`. Raises UnsupportedPath."""
+        return self.folder + (self._key(captures[self._field]) if self.folder.endswith("/") else "")
+
     def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> "list[str]":
         """Return the stored keys that match `key` with either lowercase sigma, `key` first, or else just `key`."""
         if self._name_of is None or "%CF%8" not in key or engine.tells_case:
@@ -194,13 +198,15 @@ class Records(Generic[T]):
         has_create: bool = False,
         answer: Mapping[str, Field] | None = None,
         setting: bool = True,
+        watchable: bool = False,
     ) -> tuple[Path, ...]:
         """Return the path that lists the names, and the path that reads, writes and deletes a record.
 
         `describe` builds the data of a read response and must omit secrets. With `has_create`, a policy needs `create`
         for new records and `update` for existing ones; otherwise it needs `update` for both. Vault decides this per
         path. A singleton is not listed, and cannot be deleted unless `delete` is given. `answer` and `setting` are as
-        in `Path`: the output of `describe` is a setting unless `setting` is False.
+        in `Path`: the output of `describe` is a setting unless `setting` is False. `watchable` offers both paths to
+        `sys/watch`; the records must be in the engine's own view, and the responses must depend on nothing else.
         """
         is_folder = self.folder.endswith("/")
         update = write if decide is None else partial(self._write, decide)
@@ -216,12 +222,14 @@ class Records(Generic[T]):
             answer=answer or {},
             setting=setting and describe is not None,
             again=None if decide is None or delete not in {None, self.delete} else self._rebuild_response,
+            record=self.locate if watchable else None,
             help=help,
         )
         if not is_folder:
             return (one,)
         folder = pattern.rpartition("/")[0]
-        return Path(folder, fields=PAGE_FIELDS, list=list or self.list, help=list_help), one
+        prefix = (lambda _engine, _captures: self.folder) if watchable else None
+        return Path(folder, fields=PAGE_FIELDS, list=list or self.list, listing=prefix, help=list_help), one
 
     async def _read(self, describe: Callable[[T], dict[str, Any]], engine: Any, request: Request) -> Response | None:
         record = self.find(engine, request)

@@ -1,5 +1,6 @@
 """`sys/policies/*` and the legacy `sys/policy`."""
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.sdk.errors import NotFound, format_multierror
@@ -89,6 +90,10 @@ async def generate_password(engine: "SystemEngine", request: Request) -> Respons
     return Response(data={"password": engine.parts.policies.generate_password(request.get("name"))})
 
 
+def _get_policy_index(engine: "SystemEngine", captures: Mapping[str, str]) -> int:
+    return engine.parts.policies.get_index(captures["name"])
+
+
 _NAME = {"name": Text("Name of the policy.")}
 _CASELESS = {"name": WrittenName("Name of the policy.")}
 _TEXT = {"policy": Text("The policy, in HCL or JSON, or base64 of it.", max_length=BASE64_LENGTH_MAX)}
@@ -102,6 +107,7 @@ PATHS = (
         update=write_policy,
         delete=delete_policy,
         list=list_policies_by_prefix,
+        record=_get_policy_index,
         setting=True,
         help="Read, write or delete a policy.",
     ),
@@ -117,6 +123,7 @@ PATHS = (
         update=write_policy,
         delete=delete_policy,
         list=list_policies_by_prefix,
+        record=_get_policy_index,
         help="Read, write or delete a policy; the older path.",
     ),
     Path("policies/password", list=list_password_policies, help="List the password policies."),

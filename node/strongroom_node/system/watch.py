@@ -1,4 +1,4 @@
-"""`sys/watch`: a long poll that returns when a path that the caller may read has changed."""
+"""`sys/watch`: a long poll that returns when a path, a listing or one of the caller's leases has changed."""
 
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -16,17 +16,20 @@ from strongroom_node.sdk.fields import Duration, Map, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream
-from strongroom_node.watch.question import (
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.watch.indexes import KEYS_MAX, IndexCache, compute_index, compute_listing_index
+from strongroom_node.watch.protocol import (
     PATH_LENGTH_MAX,
     PATHS_MAX,
     POLICIES_CHANGED,
-    Answer,
-    Known,
-    answer_of,
-    nothing,
-    read_paths,
+    Indexes,
+    Result,
+    build_empty_result,
+    compare_indexes,
+    validate_indexes,
 )
-from strongroom_node.watch.waiting import Waiting
+from strongroom_node.watch.registry import Watch
+from strongroom_storage.errors import InputRefused
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -38,7 +41,7 @@ BODY_BYTES_MAX: Final = 2 * PATHS_MAX * PATH_LENGTH_MAX
 """Enough for the maximum number of the longest paths, plus their indexes and JSON escapes."""
 
 _DENIED: Final = "permission denied"
-_UNKNOWN: Final = "cannot be watched"
+_UNWATCHABLE: Final = "cannot be watched"
 
 
 class _Caller(NamedTuple):
@@ -57,66 +60,103 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
         raise PermissionDenied
     if request.auth.num_uses:
         raise BadRequest("a token with limited uses cannot watch")
-    if "leases" in request.data:
-        raise BadRequest("leases cannot be watched")
     seconds: float = request.get("wait")
     if not 0 <= seconds <= WAIT_SECONDS_MAX:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")
-    known, watchers = read_paths(request.get("paths") or {}), engine.core.parts.watchers
+    leases, registry = request.get("leases") or {}, engine.core.parts.watchers
+    previous = validate_indexes(request.get("paths") or {}, leases)
     # Compile large policies now, so that polling does not have to.
     acl = await engine.parts.rights.read(request.auth, request.identity_policies)
     if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
         request.is_allowed = False
         raise PolicyDenied
-    look = partial(_poll_paths, engine.parts, _Caller(request.token, request.remote_address), known)
-    waiting = Waiting(
-        watchers, request.token, seconds, look, partial(_encode_response, request.id), size=sum(map(len, known))
-    )
-    return Response(stream=Stream(waiting, JSON))
+    caller = _Caller(request.token, request.remote_address)
+    check = partial(_check, engine.parts, registry.indexes, caller, previous, frozenset(leases))
+    encode = partial(_encode_response, request.id)
+    pending = Watch(registry, request.token, seconds, check, encode, size=sum(map(len, previous)))
+    return Response(stream=Stream(pending, JSON))
 
 
-def _encode_response(request_id: str, answer: Answer) -> bytes:
-    return msgspec.json.encode(envelope(request_id, Response(data=answer)))
+def _encode_response(request_id: str, result: Result) -> bytes:
+    return msgspec.json.encode(envelope(request_id, Response(data=result)))
 
 
-def _poll_paths(parts: Parts, caller: _Caller, known: Known) -> Answer | None:
+def _check(
+    parts: Parts, cache: IndexCache, caller: _Caller, previous: Indexes, leases: frozenset[str]
+) -> Result | None:
     """Compute the result from the current state and the token's current permissions."""
     entry = parts.tokens.lookup(caller.token)
-    is_known = entry is not None and (not entry.bound_cidrs or is_address_allowed(caller.address, entry.bound_cidrs))
-    if entry is None or not is_known or (entry.entity_id and not parts.identity.is_active(entry.entity_id)):
-        return answer_of(known, dict.fromkeys(known, _DENIED))
+    is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(caller.address, entry.bound_cidrs))
+    if entry is None or not is_valid or (entry.entity_id and not parts.identity.is_active(entry.entity_id)):
+        return compare_indexes(previous, dict.fromkeys(previous, _DENIED))
     policies = parts.identity.policies_for(entry.entity_id) if entry.entity_id else ()
     try:
         acl = parts.rights.of(entry, policies, at_once=False)
     except PolicyNotCompiled:
-        return nothing(POLICIES_CHANGED)
-    return answer_of(known, {path: _look_up_index(parts, acl, path) for path in known})
+        return build_empty_result(POLICIES_CHANGED)
+    current: dict[str, int | str] = {}
+    keys_left = KEYS_MAX
+    for name in previous:
+        if name in leases:
+            current[name] = _look_up_lease(parts, entry, name)
+        else:
+            current[name], key_count = _look_up_path(parts, cache, acl, name, has_budget=keys_left > 0)
+            keys_left -= key_count
+    return compare_indexes(previous, current)
 
 
-def _look_up_index(parts: Parts, acl: ACL, path: str) -> int | str:
-    """Return the index of a path's record, or the reason for denial, which does not reveal whether it exists."""
+def _look_up_lease(parts: Parts, entry: TokenEntry, lease_id: str) -> int | str:
+    """Return 1 for a valid lease of the token, and 0 once it is revoked or has expired.
+
+    The record's own index would also wake the client for each of its renewals.
+    """
+    lease = parts.leases.get(lease_id) if len(lease_id) <= PATH_LENGTH_MAX else None
+    if lease is None:
+        return 0
+    if lease.token != (entry.parent if entry.type == "batch" else entry.key):  # a batch token has its parent's
+        return _DENIED
+    return 0 if 0 < lease.expire_time <= parts.now() else 1
+
+
+def _look_up_path(parts: Parts, cache: IndexCache, acl: ACL, path: str, *, has_budget: bool) -> tuple[int | str, int]:
+    """Return a path's index or the reason for its rejection, and the number of keys that the index depends on.
+
+    A denial does not reveal whether the path exists.
+    """
     try:
         route, spelling = parts.router.find(path), parts.router.spelling(path)
     except NotFound:  # the mount's plugin is not installed
-        return _DENIED
-    found = None if route is None else route.match(path[len(route.mount.path) :], Operation.READ)
-    fields = {} if found is None else found[0].fields
-    rules, one = (acl, path) if spelling is None else (acl.with_spelling(spelling), spelling.one(path))
-    decision = rules.check(Operation.READ, one, fields=fields)
-    if not decision.allowed or (found is not None and found[0].sudo and not decision.sudo):
-        return _DENIED
-    is_watchable = len(path) <= PATH_LENGTH_MAX and "//" not in path
-    if route is None or found is None or found[0].record is None or route.mount.tainted or not is_watchable:
-        return _UNKNOWN
-    key = found[0].record(route.engine, found[1])
-    return _UNKNOWN if key is None else route.engine.view.index_of(key)
+        return _DENIED, 0
+    operation = Operation.LIST if path.endswith("/") else Operation.READ
+    match = None if route is None else route.match(path[len(route.mount.path) :], operation)
+    declaration, captures = match or (None, {})
+    if declaration is None or not (declaration.unauthenticated and declaration.record):
+        rules, canonical = (acl, path) if spelling is None else (acl.with_spelling(spelling), spelling.one(path))
+        decision = rules.check(operation, canonical, fields={} if declaration is None else declaration.fields)
+        if not decision.allowed or (declaration is not None and declaration.sudo and not decision.sudo):
+            return _DENIED, 0
+    is_watchable = has_budget and len(path) <= PATH_LENGTH_MAX and "//" not in path
+    if route is None or declaration is None or route.mount.tainted or not is_watchable:
+        return _UNWATCHABLE, 0
+    compute = compute_listing_index if operation is Operation.LIST else compute_index
+    try:
+        index, key_count = cache.get(
+            path, parts.barrier.backend.epoch, partial(compute, route.engine, declaration, captures)
+        )
+    except (NotFound, InputRefused):  # no record can have this name
+        return _UNWATCHABLE, 0
+    return _UNWATCHABLE if index is None else index, key_count
 
 
 PATHS = (
     Path(
         "watch",
         fields={
-            "paths": Map("Paths to watch, each with the index of an earlier answer, 0 if it did not exist, or null."),
+            "paths": Map(
+                "Paths to watch, each with its index from an earlier response, 0 if it did not exist, or null. "
+                "A path that ends in a slash stands for its listing."
+            ),
+            "leases": Map("IDs of the token's own leases, each with its index from an earlier response, or null."),
             "wait": Duration("How long to wait for a change, at most ten minutes.", default=60.0),
         },
         update=watch,
@@ -124,12 +164,12 @@ PATHS = (
         body_bytes_max=BODY_BYTES_MAX,
         where=Where.ANY,
         answer={
-            "changed": Map("Indexes of the paths where it is another one than was given; 0 for what does not exist."),
-            "refused": Map("Reasons by path: the token may not read it, or it cannot be watched."),
-            "ended": Text("What to do if the node ended the question early."),
+            "changed": Map("The current index of each path or lease whose index differs; 0 if it does not exist."),
+            "refused": Map("The reason for each rejected path or lease: permission denied, or cannot be watched."),
+            "ended": Text("What to do if the node ended the watch early."),
         },
-        help="Wait until something has changed.",
-        description="Answers hold no values. Policies are asked for `read` on each path, at the beginning and again "
-        "for the answer. A `deny` on this path forbids watching.",
+        help="Wait for a change of secrets, listings or leases.",
+        description="Responses hold no values. Each path needs `read`, and each listing `list`, for as long as the "
+        "watch lasts. A `deny` on this path forbids watching.",
     ),
 )

@@ -307,9 +307,15 @@ PATHS = (
         write=_write,
         delete=_delete,
         has_create=True,
+        watchable=True,
         help="Manage users whose passwords change regularly.",
         list_help="List static roles.",
     ),
-    Path("static-creds/{name}", read=_read, help="Read the user of a static role, and its password."),
+    Path(
+        "static-creds/{name}",
+        read=_read,
+        record=STATIC.locate,
+        help="Read the user of a static role, and its password.",
+    ),
     Path("rotate-role/{name}", update=_rotate_now, help="Change the password of a static role now."),
 )

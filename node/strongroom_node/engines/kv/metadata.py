@@ -1,7 +1,7 @@
 """KV v2: secret metadata and listing."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -164,6 +164,10 @@ def _is_deleted(secret: Secret | None, now: int) -> bool:
     return secret is not None and bool(secret.versions) and secret.versions[-1].is_deleted(now)
 
 
+def _locate_listing(_engine: KVEngine, captures: Mapping[str, str]) -> str:
+    return METADATA + captures.get("path", "")
+
+
 PATHS = (
     Path(
         "metadata",
@@ -174,6 +178,7 @@ PATHS = (
         delete=root,
         list=versioned(list_keys),
         scan=versioned(scan_keys),
+        listing=_locate_listing,
         help="List the secrets of the mount.",
     ),
     Path(
@@ -193,6 +198,7 @@ PATHS = (
         list=versioned(list_keys),
         scan=versioned(scan_keys),
         exists=exists,
+        listing=_locate_listing,
         record=versioned_record,
         again=versioned(again),
         help="Configure, read, list and remove secrets.",

@@ -104,5 +104,12 @@ PATHS = (
         description="The body of a write is the secret: any JSON object with at least one key. A key `ttl` sets the "
         "duration that reads show; nothing expires.",
     ),
-    Path("{path*}", fields=LIST_FIELDS, list=list_keys, scan=scan_keys, help="List secrets."),
+    Path(
+        "{path*}",
+        fields=LIST_FIELDS,
+        list=list_keys,
+        scan=scan_keys,
+        listing=lambda _engine, captures: PLAIN + captures["path"],
+        help="List secrets.",
+    ),
 )

@@ -120,6 +120,7 @@ _SNAPSHOT: Final = Unsupported("Single records cannot be read from a snapshot; r
 PATHS = (
     *AUTHORITY.paths(
         "config/ca",
+        watchable=True,
         fields={
             "generate_signing_key": Bool("Whether to make the keys; otherwise both are given."),
             "key_type": Text("Type of keys that are made: ssh-rsa, ec or ed25519.", default="ssh-rsa"),
@@ -136,6 +137,12 @@ PATHS = (
         delete=AUTHORITY.delete,
         help="Configure the keys that sign.",
     ),
-    Path("public_key", read=read_public, unauthenticated=True, help="Read the public key that is to be trusted."),
+    Path(
+        "public_key",
+        read=read_public,
+        unauthenticated=True,
+        record=AUTHORITY.locate,
+        help="Read the public key that is to be trusted.",
+    ),
     Path("tidy/dynamic-keys", delete=reject_dynamic_keys, help="Not supported: dynamic keys are obsolete."),
 )

@@ -144,7 +144,7 @@ class HTTPConnection(asyncio.Protocol):
         if self._task is not None:
             parts = self._listener.responder.parts
             parts.login_work.forget(self._task)
-            parts.watchers.forget(self._task)
+            parts.watchers.unregister(self._task)
 
     def data_received(self, data: bytes) -> None:
         """Buffer and process incoming bytes."""

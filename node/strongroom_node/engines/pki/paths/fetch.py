@@ -1,12 +1,12 @@
 """Unauthenticated endpoints for CA certificates, their chains, and certificates by serial number."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.conditional import answer
 from strongroom_node.engines.pki.crl_publisher import REVOKED
-from strongroom_node.engines.pki.engine import CERTIFICATES, OpenIssuer, PKIEngine
+from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, ISSUERS, OpenIssuer, PKIEngine
 from strongroom_node.engines.pki.formats import chain_of
 from strongroom_node.engines.pki.paths.revoke import revocation
 from strongroom_node.engines.pki.x509.serials import read_serial, serial_key
@@ -133,6 +133,11 @@ async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | Non
     return answer(engine, request, text, lambda: _build_raw_response(text, PEM))
 
 
+def _list_issuer_keys(engine: PKIEngine, _captures: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the records that a watch of a CA depends on. Any issuer can become the default or join a chain."""
+    return (ISSUER_DIRECTORY, *(ISSUERS + issuer_id for issuer_id in engine.issuers().names))
+
+
 def _build_paths() -> Iterable[Path]:
     issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.")}
     serial = {"serial": Text("Serial number in hexadecimal digits, with colons, dashes or without.")}
@@ -151,7 +156,8 @@ def _build_paths() -> Iterable[Path]:
         ("issuer/{issuer_ref}/der", read_issuer_der, issuer, "Fetch an issuer's certificate in DER."),
         ("issuer/{issuer_ref}/pem", read_issuer_pem, issuer, "Fetch an issuer's certificate in PEM."),
     ):
-        yield Path(pattern, fields=fields, read=handler, unauthenticated=True, help=text)
+        record = None if fields is serial else _list_issuer_keys
+        yield Path(pattern, fields=fields, read=handler, unauthenticated=True, record=record, help=text)
 
 
 PATHS = tuple(_build_paths())

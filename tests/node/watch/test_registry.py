@@ -11,9 +11,9 @@ from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestTooLarge, TooManyRequests
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.watch import BODY_BYTES_MAX
-from strongroom_node.watch import waiting
-from strongroom_node.watch.question import Standing
-from strongroom_node.watch.waiting import QUESTIONS_OF_TOKEN_MAX, Waiting, Watchers
+from strongroom_node.watch import registry
+from strongroom_node.watch.protocol import NodeState
+from strongroom_node.watch.registry import WATCHES_PER_TOKEN_MAX, Watch, WatchRegistry
 
 READER = 'path "secret/data/*" { capabilities = ["read"] }'
 
@@ -85,7 +85,7 @@ async def test_long_policies_that_change_end_the_question(node):
     known = await index_of(node, "secret/data/app")
     task = await begun(node, token, **{"secret/data/app": known})
     await node.policy("reader", long + " ")
-    assert await task == {"changed": {}, "refused": {}, "ended": "the policies of this token have changed; ask again"}
+    assert await task == {"changed": {}, "refused": {}, "ended": "the policies of this token have changed; retry"}
     task = await begun(node, token, **{"secret/data/app": known})
     await node.ask("update", "secret/data/app", data={"a": "2"})
     assert (await task)["changed"]["secret/data/app"] > known
@@ -108,7 +108,7 @@ async def test_a_refusal_does_not_show_what_exists(node):
     token = await node.token("reader")
     paths = ("secret/metadata/app", "secret/metadata/none", "none/app", "sys/policies/acl/reader", "", "x" * 70000)
     assert (await answer(node, token, **dict.fromkeys(paths)))["refused"] == dict.fromkeys(paths, "permission denied")
-    others = ("secret/metadata/", "secret/data/", "secret/config", "none/app", "sys/watch", "", "/", "secret/data//a")
+    others = ("secret/data/", "secret/config", "none/app", "sys/watch", "", "/", "secret/data//a")
     assert (await answer(node, **dict.fromkeys(others)))["refused"] == dict.fromkeys(others, "cannot be watched")
 
 
@@ -130,39 +130,39 @@ async def test_bad_questions(node):
 
 
 async def test_a_token_has_so_many_places_and_each_is_free_again(node):
-    tasks = [await begun(node, **{"secret/data/none": 0}) for _ in range(QUESTIONS_OF_TOKEN_MAX)]
+    tasks = [await begun(node, **{"secret/data/none": 0}) for _ in range(WATCHES_PER_TOKEN_MAX)]
     with pytest.raises(TooManyRequests):
         await answer(node, **{"secret/data/none": 0})
-    node.core.parts.watchers.forget(tasks[0])  # as the listener does for a client that hangs up
+    node.core.parts.watchers.unregister(tasks[0])  # as the listener does for a client that hangs up
     assert await tasks[0] == {"changed": {}, "refused": {}}
     tasks[0] = await begun(node, **{"secret/data/none": 0})
     await node.core.keeper.seal()
     for task in tasks:
-        assert "ask another one" in (await task)["ended"]
+        assert "retry on another node" in (await task)["ended"]
     assert not len(node.core.parts.watchers)
 
 
 async def test_who_comes_after_a_change_of_standing_is_not_sent_away_for_it():
-    standing = Standing(era=1, is_cut_off=False)
-    watchers = Watchers()
-    running = asyncio.create_task(watchers.run(lambda: standing))
+    node_state = NodeState(era=1, is_cut_off=False)
+    watchers = WatchRegistry()
+    running = asyncio.create_task(watchers.run(lambda: node_state))
     await asyncio.sleep(0)
 
     async def place():
-        one = Waiting(watchers, "token", 30, lambda: None, msgspec.json.encode)
+        one = Watch(watchers, "token", 30, lambda: None, msgspec.json.encode)
         task = asyncio.create_task(anext(aiter(one)))
         await task
         return one
 
     before = await place()
-    standing = Standing(era=2, is_cut_off=False)
+    node_state = NodeState(era=2, is_cut_off=False)
     after = await place()
-    watchers.notice(1)
-    assert "snapshot" in (await before.answer)["ended"]
-    assert not after.answer.done()
-    standing = Standing(era=2, is_cut_off=True)
-    watchers.notice(2)
-    assert "others" in (await after.answer)["ended"]
+    watchers.notify_write(1)
+    assert "snapshot" in (await before.result)["ended"]
+    assert not after.result.done()
+    node_state = NodeState(era=2, is_cut_off=True)
+    watchers.notify_write(2)
+    assert "quorum" in (await after.result)["ended"]
     running.cancel()
 
 
@@ -196,7 +196,7 @@ async def test_a_large_body_and_a_long_path_are_rejected(node):
 
 
 async def test_the_paths_of_all_watches_have_one_budget(node, monkeypatch):
-    monkeypatch.setattr(waiting, "PATH_CHARACTERS_MAX", len("secret/data/none"))
+    monkeypatch.setattr(registry, "PATH_CHARACTERS_MAX", len("secret/data/none"))
     task = await begun(node, secret__data__none=0)
     with pytest.raises(TooManyRequests, match="size limit"):
         await answer(node, secret__data__more=0)

@@ -3,7 +3,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.watch.question import PATHS_MAX, Standing, answer_of, nothing, read_paths, reason_to_end
+from strongroom_node.watch.protocol import (
+    PATHS_MAX,
+    NodeState,
+    build_empty_result,
+    compare_indexes,
+    find_end_reason,
+    validate_indexes,
+)
 
 INDEXES = st.integers(0, 5)
 QUESTIONS = st.dictionaries(
@@ -14,14 +21,14 @@ QUESTIONS = st.dictionaries(
 @given(QUESTIONS)
 def test_an_answer_names_each_difference_and_nothing_else(both):
     """And once its indexes are asked for, there is no answer until something changes."""
-    known = read_paths({path: before for path, (before, _) in both.items()})
+    known = validate_indexes({path: before for path, (before, _) in both.items()}, {})
     seen = {path: now for path, (_, now) in both.items()}
-    answer = answer_of(known, seen) or nothing()
+    answer = compare_indexes(known, seen) or build_empty_result()
     for path, (before, now) in both.items():
         assert answer["refused"].get(path) == (now if now == "denied" else None)
         assert answer["changed"].get(path) == (now if now not in {"denied", before} else None)
     left = {path: answer["changed"].get(path, before) for path, (before, now) in both.items() if now != "denied"}
-    assert answer_of(left, {path: seen[path] for path in left}) is None
+    assert compare_indexes(left, {path: seen[path] for path in left}) is None
 
 
 @pytest.mark.parametrize(
@@ -29,13 +36,13 @@ def test_an_answer_names_each_difference_and_nothing_else(both):
 )
 def test_what_is_no_question(paths):
     with pytest.raises(BadRequest):
-        read_paths(paths)
+        validate_indexes(paths, {})
 
 
 @given(
-    st.builds(Standing, INDEXES, st.booleans()),
-    st.builds(Standing, INDEXES, st.booleans()),
+    st.builds(NodeState, INDEXES, st.booleans()),
+    st.builds(NodeState, INDEXES, st.booleans()),
 )
 def test_who_waits_goes_on_unless_the_state_is_another_or_may_be_old(before, now):
     stays = now.era == before.era and not now.is_cut_off
-    assert (reason_to_end(before, now) == "") == stays
+    assert (find_end_reason(before, now) == "") == stays

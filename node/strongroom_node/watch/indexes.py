@@ -1,0 +1,65 @@
+"""The index of a watched path: that of its records, or a fingerprint of its listing."""
+
+import hashlib
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from strongroom_node.sdk.engine import Engine
+from strongroom_node.sdk.path import Path
+
+KEYS_MAX: Final = 4096
+"""Names and records that one check of one watch may read, which takes about two milliseconds."""
+
+LISTING_NAMES_MAX: Final = 1000
+CACHED_PATHS_MAX: Final = 4096
+
+_FINGERPRINT_BYTES: Final = 6
+"""Below 2**53, so that clients which parse JSON numbers as floats return the same number."""
+
+
+def fingerprint_listing(names: Sequence[str]) -> int:
+    """Return a number that differs between listings; 0 for an empty one.
+
+    A listing has no record of its own, and the latest index among its entries would not reveal a deletion.
+    """
+    if not names:
+        return 0
+    return int.from_bytes(hashlib.sha256("\0".join(names).encode()).digest()[:_FINGERPRINT_BYTES]) or 1
+
+
+def compute_index(engine: Engine, declaration: Path, captures: Mapping[str, str]) -> tuple[int | None, int]:
+    """Return the index of a read, or None if it cannot be watched, and the number of keys that this took."""
+    keys = None if declaration.record is None else declaration.record(engine, captures)
+    if keys is None or isinstance(keys, int):
+        return keys, 1
+    keys = (keys,) if isinstance(keys, str) else keys
+    return max(map(engine.view.index_of, keys), default=0), len(keys)
+
+
+def compute_listing_index(engine: Engine, declaration: Path, captures: Mapping[str, str]) -> tuple[int | None, int]:
+    """Return the index of a listing, or None if it cannot be watched, and the number of keys that this took."""
+    prefix = None if declaration.listing is None else declaration.listing(engine, captures)
+    if prefix is None:
+        return None, 0
+    names = engine.view.list_page(prefix, "", LISTING_NAMES_MAX + 1)
+    return fingerprint_listing(names) if len(names) <= LISTING_NAMES_MAX else None, len(names)
+
+
+class IndexCache:
+    """The indexes of paths in one epoch of the store, so that watchers of the same path share the work."""
+
+    def __init__(self) -> None:
+        self._epoch = -1
+        self._entries: dict[str, tuple[int | None, int]] = {}
+
+    def get(self, path: str, epoch: int, compute: Callable[[], tuple[int | None, int]]) -> tuple[int | None, int]:
+        """Return the result of `compute` for a path, calling it at most once per epoch."""
+        if epoch != self._epoch or len(self._entries) >= CACHED_PATHS_MAX:
+            self._epoch, self._entries = epoch, {}
+        if path not in self._entries:
+            self._entries[path] = compute()
+        return self._entries[path]
+
+    def clear(self) -> None:
+        """Evict everything, because a sealed node must not retain the names of secrets."""
+        self._entries = {}

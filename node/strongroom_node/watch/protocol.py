@@ -1,0 +1,67 @@
+"""Parsing of a watch request, and the logic that decides its response. Does no I/O.
+
+A watch maps each path or lease to the last index that the caller saw for it: 0 if it did not exist, or None to
+request the current index. Any difference counts as a change, including a record that was deleted and recreated, and an
+older record that was restored from a snapshot.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from strongroom_node.sdk.errors import BadRequest
+
+PATHS_MAX: Final = 256
+"""Maximum paths and leases of one watch. Checking that many takes about a millisecond."""
+PATH_LENGTH_MAX: Final = 1024
+"""In characters: a mount's path and a storage key, which has at most 500 bytes."""
+
+Indexes = Mapping[str, int | None]
+Result = dict[str, Any]
+
+SEALED: Final = "this node is sealed or stopping; retry on another node"
+UNREADABLE: Final = "this node cannot read its state; retry on another node"
+RESTORED: Final = "a snapshot was restored; log in again if the token is rejected, then retry"
+POLICIES_CHANGED: Final = "the policies of this token have changed; retry"
+DEPOSED: Final = "this node is no longer active; retry"
+_CUT_OFF: Final = "this node cannot reach a quorum; retry on another node"
+
+
+class NodeState(NamedTuple):
+    """The parts of a node's cluster state that can end a watch early."""
+
+    era: int
+    is_cut_off: bool
+
+
+def validate_indexes(paths: Mapping[str, Any], leases: Mapping[str, Any]) -> Indexes:
+    """Validate the paths and leases of a watch request, and return them in one mapping. Raises BadRequest."""
+    if not paths and not leases:
+        raise BadRequest("paths or leases must have at least one entry, with its last index or null")
+    if len(paths) + len(leases) > PATHS_MAX:
+        raise BadRequest(f"at most {PATHS_MAX} paths and leases may be watched at once")
+    if paths.keys() & leases.keys():
+        raise BadRequest("a name cannot be in both paths and leases")
+    indexes = {**paths, **leases}
+    for name, index in indexes.items():
+        if index is not None and (type(index) is not int or index < 0):
+            raise BadRequest(f"the index of {name!r} must be a number from an earlier response, 0 or null")
+    return indexes
+
+
+def compare_indexes(previous: Indexes, current: Mapping[str, int | str]) -> Result | None:
+    """Return the result, or None if nothing changed. `current` maps each name to its index or to an error message."""
+    changed = {name: index for name, index in current.items() if isinstance(index, int) and index != previous[name]}
+    refused = {name: reason for name, reason in current.items() if isinstance(reason, str)}
+    return {"changed": changed, "refused": refused} if changed or refused else None
+
+
+def build_empty_result(ended: str = "") -> Result:
+    """Return the response of a watch that saw no change, with the reason if it ended early."""
+    return {"changed": {}, "refused": {}, **({"ended": ended} if ended else {})}
+
+
+def find_end_reason(before: NodeState, now: NodeState) -> str:
+    """Return why watches at this node must end, or "" if they may continue."""
+    if now.era != before.era:
+        return RESTORED
+    return _CUT_OFF if now.is_cut_off else ""

@@ -1,0 +1,182 @@
+"""The pending watches of this node, and the single loop that checks them all."""
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
+from typing import Any, Final
+
+from strongroom_node.sdk.errors import RequestError, TooManyRequests, Unavailable
+from strongroom_node.watch.indexes import IndexCache
+from strongroom_node.watch.protocol import SEALED, UNREADABLE, NodeState, Result, build_empty_result, find_end_reason
+from strongroom_storage.errors import StorageError
+
+WATCHES_MAX: Final = 4096
+"""Maximum watches per node: half of a listener's connections, so that other clients can always connect."""
+
+WATCHES_PER_TOKEN_MAX: Final = 16
+
+PATH_CHARACTERS_MAX: Final = 64 << 20
+"""Total length of the paths that are watched at one node: 64 characters each if every watch has the most paths."""
+
+KEEPALIVE_SECONDS: Final = 15.0
+"""Interval between keep-alive spaces, which JSON allows before a value. Load balancers time out after about 30 s."""
+
+_TICK_SECONDS: Final = 1.0
+"""How often the node's cluster state is checked while there are no writes."""
+
+_DELAY_SECONDS_MIN: Final = 0.02
+_IDLE_FACTOR: Final = 9
+"""The loop sleeps this many times as long as its last check took, which limits it to a tenth of a CPU."""
+
+_BATCH_WATCHES: Final = 8
+
+
+class Watch:
+    """The streamed response to one watch. `check` returns the result, or None while nothing has changed."""
+
+    def __init__(
+        self,
+        registry: "WatchRegistry",
+        token: str,
+        seconds: float,
+        check: Callable[[], Result | None],
+        encode: Callable[[Result], bytes],
+        *,
+        size: int = 0,
+    ) -> None:
+        """Reserve nothing before the first chunk is requested. `size` is the total length of the watched paths."""
+        self.token, self.check, self.size = token, check, size
+        self.result: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
+        self.task: asyncio.Task[Any] | None = None
+        """The task that serves the request, once the watch is registered."""
+        self.node_state: NodeState | None = None
+        """The node's cluster state when the watch was registered."""
+        self._registry, self._seconds, self._encode = registry, seconds, encode
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        """Yield keep-alive spaces, then the result. Raises TooManyRequests or Unavailable before the first chunk."""
+        result = self.check()
+        if result is None:
+            self._registry.add(self)
+            deadline = time.monotonic() + self._seconds
+            while not self.result.done() and (remaining := deadline - time.monotonic()) > 0:
+                yield b" "
+                await asyncio.wait((self.result,), timeout=min(remaining, KEEPALIVE_SECONDS))
+            result = self.result.result() if self.result.done() else build_empty_result()
+        yield self._encode(result)
+
+    def close(self) -> None:
+        """Unregister the watch."""
+        if self.task is not None:
+            self._registry.unregister(self.task)
+
+    def complete(self, result: Result | None) -> None:
+        """Complete the watch with a result, unless the result is None or the watch is already complete."""
+        if result is not None and not self.result.done():
+            self.result.set_result(result)
+
+
+class WatchRegistry:
+    """The registry of this node's watches. `run` checks them while the node is unsealed."""
+
+    def __init__(self) -> None:
+        """Create an empty registry, which rejects watches until `run` starts."""
+        self._watches: dict[asyncio.Task[Any], Watch] = {}
+        self._count_by_token: Counter[str] = Counter()
+        self._size = 0
+        self.indexes = IndexCache()
+        self._written = asyncio.Event()
+        self._get_node_state: Callable[[], NodeState] | None = None
+        """None while watches are rejected."""
+
+    def __len__(self) -> int:
+        """Return the number of pending watches."""
+        return len(self._watches)
+
+    def add(self, watch: Watch) -> None:
+        """Register a watch for the current task. Raises TooManyRequests or Unavailable."""
+        if self._get_node_state is None:
+            raise Unavailable(SEALED)
+        if len(self) >= WATCHES_MAX:
+            raise TooManyRequests(f"{WATCHES_MAX} watches are open at this node; poll the paths instead")
+        if self._count_by_token[watch.token] >= WATCHES_PER_TOKEN_MAX:
+            raise TooManyRequests(f"{WATCHES_PER_TOKEN_MAX} watches of this token are open; put more paths in each")
+        if self._size + watch.size > PATH_CHARACTERS_MAX:
+            raise TooManyRequests("the paths watched at this node have reached their size limit; poll them instead")
+        watch.task = asyncio.current_task()
+        if watch.task is None:
+            raise Unavailable("only a task can wait")
+        watch.node_state = self._get_node_state()
+        self._watches[watch.task] = watch
+        self._count_by_token[watch.token] += 1
+        self._size += watch.size
+
+    def unregister(self, task: asyncio.Task[Any]) -> None:
+        """Unregister the watch of a task whose client has disconnected, if it has one."""
+        watch = self._watches.pop(task, None)
+        if watch is None:
+            return
+        watch.complete(build_empty_result())
+        self._size -= watch.size
+        self._count_by_token[watch.token] -= 1
+        if not self._count_by_token[watch.token]:
+            del self._count_by_token[watch.token]
+
+    def notify_write(self, _index: int) -> None:
+        """Wake the loop after a write. Called after every batch, so it must be very cheap."""
+        if self._watches:
+            self._written.set()
+
+    def close(self, reason: str) -> None:
+        """End all watches, and reject new ones until `run` starts again."""
+        self._get_node_state = None
+        self.indexes.clear()
+        self.end_all(reason)
+
+    async def run(self, node_state: Callable[[], NodeState]) -> None:
+        """Check the watches after each write, and end them when their clients should retry on another node."""
+        self._get_node_state = node_state
+        try:
+            while True:
+                with suppress(TimeoutError):
+                    # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a write.
+                    async with asyncio.timeout(_TICK_SECONDS):
+                        await self._written.wait()
+                self._end_outdated_watches(node_state())
+                if self._written.is_set():
+                    self._written.clear()
+                    await asyncio.sleep(max(_DELAY_SECONDS_MIN, _IDLE_FACTOR * await self._check_all_watches()))
+        finally:
+            self.close(SEALED)
+
+    def end_all(self, reason: str) -> None:
+        """End all pending watches with the given reason."""
+        for watch in self._watches.values():
+            watch.complete(build_empty_result(reason))
+
+    def _end_outdated_watches(self, now: NodeState) -> None:
+        """End the watches that a change of cluster state invalidates, but not those registered after the change."""
+        for watch in self._watches.values():
+            if watch.node_state is not None and (reason := find_end_reason(watch.node_state, now)):
+                watch.complete(build_empty_result(reason))
+
+    async def _check_all_watches(self) -> float:
+        """Check every watch, yielding to other requests between batches. Return the seconds spent checking."""
+        spent, watches = 0.0, list(self._watches.values())
+        for at in range(0, len(watches), _BATCH_WATCHES):
+            started_at = time.perf_counter()
+            for watch in watches[at : at + _BATCH_WATCHES]:
+                if not watch.result.done():
+                    watch.complete(_check_watch(watch))
+            spent += time.perf_counter() - started_at
+            await asyncio.sleep(0)
+        return spent
+
+
+def _check_watch(watch: Watch) -> Result | None:
+    try:
+        return watch.check()
+    except (RequestError, StorageError):
+        return build_empty_result(UNREADABLE)

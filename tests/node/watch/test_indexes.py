@@ -1,0 +1,172 @@
+"""What `sys/watch` can watch besides single secrets: listings, leases, policies and CAs."""
+
+import asyncio
+import itertools
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from support.node import running_node
+
+from strongroom_node.system import watch as endpoint
+from strongroom_node.watch import indexes
+from strongroom_node.watch.indexes import fingerprint_listing
+
+NAMES = st.sets(st.text("ab/", min_size=1, max_size=3), max_size=4).map(sorted)
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as node:
+        await node.ask("update", "sys/mounts/v1", type="kv")
+        await node.ask("update", "sys/mounts/v2", type="kv", options={"version": "2"})
+        yield node
+
+
+async def watch(node, token="root", wait="0s", **body):
+    response = await node.ask("update", "sys/watch", token, wait=wait, **body)
+    try:
+        return msgspec.json.decode(b"".join([chunk async for chunk in response.stream.pieces]))["data"]
+    finally:
+        response.stream.pieces.close()
+
+
+async def get_index(node, path, token="root"):
+    result = await watch(node, token, paths={path: None})
+    return {**result["changed"], **result["refused"]}[path]
+
+
+async def start_watch(node, token="root", **body):
+    count = len(node.core.parts.watchers)
+    task = asyncio.create_task(watch(node, token, "30s", **body))
+    while len(node.core.parts.watchers) == count:
+        assert not task.done(), task.result()
+        await asyncio.sleep(0)
+    return task
+
+
+@given(NAMES, NAMES)
+def test_only_equal_listings_have_equal_fingerprints(first, second):
+    assert (fingerprint_listing(first) == fingerprint_listing(second)) == (first == second)
+    assert (fingerprint_listing(first) == 0) == (not first)
+    assert fingerprint_listing(first) < 2**53
+
+
+@pytest.mark.parametrize(
+    ("listing", "writes", "deletes"),
+    [
+        ("v1/", "v1/", "v1/"),
+        ("v1/team/", "v1/team/", "v1/team/"),
+        ("v2/metadata/", "v2/data/", "v2/metadata/"),
+        ("v2/metadata/team/", "v2/data/team/", "v2/metadata/team/"),
+    ],
+)
+async def test_a_listing_changes_with_its_names_and_not_with_their_values(node, listing, writes, deletes):
+    task = await start_watch(node, paths={listing: 0})
+    await node.ask("update", writes + "a", data={"x": "1"})
+    first = (await task)["changed"][listing]
+    await node.ask("update", writes + "a", data={"x": "2"})
+    assert await get_index(node, listing) == first
+    await node.ask("update", writes + "sub/b", data={"x": "1"})
+    second = await get_index(node, listing)
+    await node.ask("update", writes + "sub/c", data={"x": "1"})
+    assert await get_index(node, listing) == second != first
+    task = await start_watch(node, paths={listing: second})
+    await node.ask("delete", deletes + "a")
+    assert (await task)["changed"][listing] not in {0, first, second}
+
+
+@pytest.mark.parametrize(
+    ("rule", "capability", "is_allowed"),
+    [
+        ("v2/metadata/team/*", "list", True),
+        ("v2/metadata/team", "list", True),
+        ("v2/metadata/*", "read", False),
+        ("v2/data/*", "list", False),
+    ],
+)
+async def test_a_listing_can_be_watched_exactly_if_it_can_be_listed(node, rule, capability, is_allowed):
+    await node.ask("update", "v2/data/team/a", data={"x": "1"})
+    await node.policy("app", f'path "{rule}" {{ capabilities = ["{capability}"] }}')
+    token = await node.token("app")
+    (listed,) = await asyncio.gather(node.ask("list", "v2/metadata/team/", token), return_exceptions=True)
+    is_denied = await get_index(node, "v2/metadata/team/", token) == "permission denied"
+    assert is_denied == isinstance(listed, Exception) == (not is_allowed)
+
+
+async def test_large_listings_are_left_to_polling(node, monkeypatch):
+    monkeypatch.setattr(indexes, "LISTING_NAMES_MAX", 2)
+    monkeypatch.setattr(endpoint, "KEYS_MAX", 4)
+    for path in ("a/1", "a/2", "a/3", "b/1", "b/2", "c/1"):
+        await node.ask("update", f"v1/{path}", x="1")
+    result = await watch(node, paths=dict.fromkeys(("v1/a/", "v1/b/", "v1/c/")))
+    assert list(result["changed"]) == ["v1/b/"]
+    assert result["refused"] == dict.fromkeys(("v1/a/", "v1/c/"), "cannot be watched")
+
+
+async def test_an_impossible_name_rejects_only_its_path(node):
+    await node.ask("update", "sys/mounts/db", type="database")
+    paths = ("v1/" + "a" * 600, "v1/" + "a" * 600 + "/", "db/static-creds/a b", "db/creds/app")
+    result = await watch(node, paths=dict.fromkeys((*paths, "v1/a")))
+    assert result == {"changed": {"v1/a": 0}, "refused": dict.fromkeys(paths, "cannot be watched")}
+
+
+@pytest.mark.parametrize("token_type", ["service", "batch"])
+@pytest.mark.parametrize("sync", [True, False])
+async def test_a_token_watches_its_own_leases_until_they_are_revoked(node, token_type, sync):
+    await node.ask("update", "sys/mounts/ssh", type="ssh")
+    await node.ask("update", "ssh/roles/app", key_type="otp", default_user="app", cidr_list="127.0.0.0/8")
+    await node.policy("app", 'path "ssh/creds/app" { capabilities = ["update"] }')
+    owner, other = await node.token("app", type=token_type, ttl="1h"), await node.token("app")
+    lease_id = (await node.ask("update", "ssh/creds/app", owner, ip="127.0.0.1")).secret.lease_id
+    assert (await watch(node, other, leases={lease_id: None}))["refused"] == {lease_id: "permission denied"}
+    task = await start_watch(node, owner, leases=(await watch(node, owner, leases={lease_id: None}))["changed"])
+    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=sync)
+    assert await task == {"changed": {lease_id: 0}, "refused": {}}
+
+
+async def test_lease_ids_that_cannot_exist_have_index_0(node):
+    names = ("", "/", "a\0b", "x" * 600, "x" * 2000)
+    assert (await watch(node, leases=dict.fromkeys(names)))["changed"] == dict.fromkeys(names, 0)
+
+
+@pytest.mark.parametrize("path", ["sys/policies/acl/App", "sys/policy/app"])
+async def test_a_policy_can_be_watched(node, path):
+    task = await start_watch(node, paths={path: 0})
+    await node.policy("app", 'path "a" { capabilities = ["read"] }')
+    task = await start_watch(node, paths=(await task)["changed"])
+    await node.ask("delete", "sys/policies/acl/app")
+    assert (await task)["changed"] == {path: 0}
+
+
+async def test_any_token_sees_each_change_of_a_ca(node):
+    await node.ask("update", "sys/mounts/pki", type="pki")
+    token, seen = await node.token("default"), []
+
+    async def record_index():
+        (index,) = {await get_index(node, f"pki/{path}", token) for path in ("cert/ca", "ca_chain", "issuer/a/json")}
+        seen.append(index)
+
+    await record_index()
+    for name in "ab":
+        await node.ask("update", "pki/root/generate/internal", common_name=name, issuer_name=name, key_type="ec")
+        await record_index()
+    for operation, path, data in (
+        ("update", "config/issuers", {"default": "b"}),
+        ("patch", "issuer/b", {"manual_chain": ["self", "a"]}),
+        ("delete", "issuer/a", {}),
+        ("delete", "root", {}),
+    ):
+        await node.ask(operation, f"pki/{path}", **data)
+        await record_index()
+    assert seen[0] == 0
+    assert all(before != after for before, after in itertools.pairwise(seen))
+    assert await get_index(node, "pki/cert/01", token) == "permission denied"
+
+
+async def test_an_ssh_ca_can_be_watched(node):
+    await node.ask("update", "sys/mounts/ssh", type="ssh")
+    task = await start_watch(node, await node.token("default"), paths={"ssh/public_key": 0})
+    await node.ask("update", "ssh/config/ca", generate_signing_key=True, key_type="ed25519")
+    assert (await task)["changed"]["ssh/public_key"] > 0
