@@ -166,6 +166,14 @@ database-full: $(READY) ## Engine `database` at full numbers: 1,000 rotations, 2
 	@STRONGROOM_ROUNDS=17 $(BIN)/pytest --timeout 7200 -k cut_off $(ARGS) tests/node/engines/database/test_root.py
 	@PYTHONPATH=tests $(BIN)/python -m drills kill-maker --times 500
 
+.PHONY: ui
+ui: $(READY) ## Test the web UI in a browser (needs Chromium)
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/ui
+
+.PHONY: ui-full
+ui-full: $(READY) ## The same with larger counts
+	@STRONGROOM_UI_FULL=1 $(BIN)/pytest -m slow -rs $(ARGS) tests/ui
+
 .PHONY: promises
 promises: $(READY) ## What earlier releases offered and stored, tried on this build (needs ../shared/promises, or SHARED=folder)
 	@$(BIN)/python tests/compat/promises.py "$(SHARED)/promises"

@@ -69,6 +69,7 @@ def tell(nodes: Nodes) -> None:
         print(f"{node.name:<10}{node.address:<26}{nodes.pid(node.name) or '':<10}{state}")
     print(f"""
 load balancer  {nodes.front}
+web UI         {nodes.front}/ui/
 root token     in {where}/token, readable by you only
 logs           {where}/node-1.log and so on
 try            export VAULT_ADDR={nodes.front} VAULT_TOKEN=$(cat {where}/token)

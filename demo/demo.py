@@ -292,6 +292,7 @@ def goodbye(nodes: Nodes) -> None:
     say(f"""
 The servers keep running.
   address     {nodes.front}   (a load balancer before {addresses})
+  web UI      {nodes.front}/ui/
   root token  in {where}/token, readable by you only
   logs        {where}/node-1.log and so on
   try         export VAULT_ADDR={nodes.front} VAULT_TOKEN=$(cat {where}/token)

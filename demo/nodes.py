@@ -56,6 +56,7 @@ listener "tcp" {{
 {seal}
 api_addr     = "http://127.0.0.1:{port}"
 cluster_addr = "https://127.0.0.1:{cluster_port}"
+ui           = true
 workers      = 0              # three nodes share this machine
 """
 

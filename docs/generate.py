@@ -45,7 +45,6 @@ UNUSED_SETTINGS = (
     "disable_replication_status_endpoints",
     "log_requests_level",
     "max_request_json_memory",
-    "ui",
 )
 
 Reader = Callable[..., Any]

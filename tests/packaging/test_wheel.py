@@ -55,7 +55,9 @@ def test_wheel_holds_code_types_and_licence_only(wheel: zipfile.ZipFile) -> None
     assert {f"{package}/py.typed" for package in PACKAGES} <= set(names)
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in names)
     inside = [name for name in names if name.split("/")[0] in PACKAGES and not name.startswith(DEPLOY)]
-    assert not [name for name in inside if not name.endswith((".py", ".typed"))]
+    ui = PROJECT / "node" / "strongroom_node" / "ui"
+    ui_files = {f"strongroom_node/ui/{path.relative_to(ui)}" for path in ui.rglob("*") if path.is_file()}
+    assert {name for name in inside if not name.endswith((".py", ".typed"))} == ui_files
 
 
 def test_wheel_holds_every_module_of_the_tree(wheel: zipfile.ZipFile) -> None:

@@ -40,6 +40,9 @@ def evaluate_cors(parts: Parts, listener: CORSSettings | None, origin: str, head
             return None
     allowed = settings["allowed_origins"]
     if "*" not in allowed and not any(origin.lower() == one.lower() for one in allowed):
+        # Browsers also send Origin with the web UI's own requests, to which CORS does not apply.
+        if head.headers.get("Sec-Fetch-Site") == "same-origin" or origin == f"http://{head.headers.get('Host')}":
+            return None
         raise WireError(403, "origin not allowed")
     headers = {"Access-Control-Allow-Origin": origin, "Vary": "Origin"}
     # A wildcard origin must not let every site use the browser's credentials.

@@ -14,9 +14,11 @@ from strongroom_node.http.decode import build_request, split_target
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.forwarded_for import resolve_client_address
-from strongroom_node.http.response import build_error_response, encode_response
+from strongroom_node.http.prefer import apply_preferences
+from strongroom_node.http.response import encode_response
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.streaming import start_stream
+from strongroom_node.http.ui import load_assets, serve_ui
 from strongroom_node.http.upload import IncomingUpload
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.request import Request
@@ -45,6 +47,7 @@ class Responder(ABC):
     def apply_settings(self, settings: ListenerSettings) -> None:
         """Apply new settings from the next request on."""
         self.settings = settings
+        self._ui_assets = load_assets() if settings.ui and not settings.metrics_only else None
         self.local: dict[str, local.LocalHandler] = {} if settings.metrics_only else dict(local.STATUS_HANDLERS)
         if settings.metrics_unauthenticated and not settings.metrics_disallowed:
             self.local[_METRICS] = local.handle_metrics
@@ -63,12 +66,13 @@ class Responder(ABC):
         Expected errors become responses in both cases. `upload` is a body that has yet to be received.
         """
         cors: CORSDecision | None = None
-        path = ""
         try:
             settings = self.settings
             remote = connection.peer
             if settings.forwarded_for.authorized:
                 remote = resolve_client_address(remote, head.headers, settings.forwarded_for)
+            if not head.target.startswith(API_PREFIX) and (page := serve_ui(self._ui_assets, head, self.parts)):
+                return page
             path, query = split_target(head.target)
             if (origin := head.headers.get("Origin")) is not None:
                 cors = evaluate_cors(self.parts, settings.cors, origin, head)
@@ -81,9 +85,6 @@ class Responder(ABC):
             return made if cors is None else _add_cors_headers(made, cors)
         if cors is not None:
             made = made.adding(cors.headers)
-        if path.startswith("/ui") and not self.parts.barrier.is_sealed:
-            stored = self.parts.settings.read("ui-headers")
-            made = made.adding({name: ", ".join(values) for name, values in stored.items()})
         return made
 
     def _route(
@@ -102,7 +103,7 @@ class Responder(ABC):
                 raise WireError(404)
             below = _METRICS
         elif not path.startswith(API_PREFIX):
-            return _handle_non_api_path(head, path)
+            raise WireError(404)
         else:
             below = path[len(API_PREFIX) :]
         if settings.requires_request_header and head.headers.get("X-Vault-Request", "").lower() not in {"true", "1"}:
@@ -118,7 +119,8 @@ class Responder(ABC):
         request.upload = upload
         if connection.certificates:
             request.client_certificate, request.client_chain = connection.certificates[0], connection.certificates[1:]
-        return self._call_core(request, head.target)
+        pending = self._call_core(request, head.target)
+        return apply_preferences(pending, head.headers["Prefer"]) if "Prefer" in head.headers else pending
 
     @abstractmethod
     def handle_local_endpoint(
@@ -183,11 +185,3 @@ class CoreResponder(Responder):
 
 async def _add_cors_headers(work: Coroutine[Any, Any, EncodedResponse], cors: CORSDecision) -> EncodedResponse:
     return (await work).adding(cors.headers)
-
-
-def _handle_non_api_path(head: RequestHead, path: str) -> EncodedResponse:
-    if path == "/" and head.method in {"GET", "HEAD"}:
-        return EncodedResponse(307, headers={"Location": "/ui/"})
-    if path.startswith("/ui"):
-        return build_error_response(404, ("there is no web interface in this version",))
-    return build_error_response(404, ())

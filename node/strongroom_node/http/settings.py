@@ -116,6 +116,7 @@ class ListenerSettings:
     """Sent as `X-Vault-Hostname` with every response, unless empty."""
     raft_node_id: str = ""
     """Sent as `X-Vault-Raft-Node-ID` with every response, unless empty."""
+    ui: bool = False
 
     @property
     def label(self) -> str:

@@ -33,6 +33,9 @@ class Field:
 
     `query` marks a query parameter; `secret` marks a field that OpenAPI and help show as a password. `max_length`
     limits a string in characters, and a list or map in bytes of JSON. `max_items` limits a list or map.
+
+    The others are hints for the web UI. `of` names the list whose entries are valid values: `keys` in the same mount,
+    or `/sys/policies/acl`. A form shows its `common` fields and collapses the rest. `base64` marks encoded text.
     """
 
     description: str = ""
@@ -44,6 +47,9 @@ class Field:
     choices: tuple[Any, ...] = ()
     max_length: int = LENGTH_MAX
     max_items: int = ITEMS_MAX
+    of: str = ""
+    common: bool = False
+    base64: bool = False
 
     schema: ClassVar[dict[str, Any]] = {}
     has_slash: ClassVar[bool] = False
@@ -151,6 +157,13 @@ class Int(Field):
         if not -(1 << 63) <= number < 1 << 63:
             raise FieldInvalid("number out of range")
         return number
+
+
+class UnixTime(Int):
+    """A point in time, in seconds since the Unix epoch."""
+
+    __slots__ = ()
+    schema: ClassVar[dict[str, Any]] = {"type": "integer", "format": "unix-time"}
 
 
 class ByteSize(Int):

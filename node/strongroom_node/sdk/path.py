@@ -82,6 +82,9 @@ class Path:
     spellings of such a path, so it must be unauthenticated and end with a single `{name+}`.
 
     `body_bytes_max` rejects a larger body before it is decoded; 0 leaves the limit to the listener.
+
+    `side_effects` marks a read that creates or changes something, such as credentials. The web UI sends it only when
+    the user submits a form, and never merely to display a page.
     """
 
     pattern: str
@@ -112,6 +115,7 @@ class Path:
     description: str = ""
     body_bytes_max: int = 0
     listing: Listing | None = None
+    side_effects: bool = False
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

@@ -60,7 +60,7 @@ def go_duration(seconds: float) -> str:
     return f"{minutes}m{rest}s" if minutes else f"{rest}s"
 
 
-def development_text(address: str, unseal_key: str, root_token: str, ca_file: str = "") -> str:
+def development_text(address: str, unseal_key: str, root_token: str, ca_file: str = "", *, has_ui: bool = False) -> str:
     """Return the dev server's banner: its address, unseal key and root token, with a warning."""
     exports = [f"    $ export VAULT_ADDR='{address}'"]
     if ca_file:
@@ -70,6 +70,7 @@ def development_text(address: str, unseal_key: str, root_token: str, ca_file: st
             "WARNING! dev mode is enabled! Everything is kept in memory and lost at the end, the",
             "server is unsealed from the start, and one key opens it.",
             "",
+            *([f"The web UI is at {address}/ui/", ""] if has_ui else []),
             "For the command line:",
             "",
             *exports,

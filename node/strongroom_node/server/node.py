@@ -210,6 +210,7 @@ class Node:
             connections_max=self._connections_max,
             hostname=own_hostname() if server.enable_response_header_hostname else "",
             raft_node_id=raft.node_id if raft is not None and server.enable_response_header_raft_node_id else "",
+            ui=server.ui,
         )
 
     def _lock_memory(self) -> None:

@@ -123,7 +123,7 @@ def _print_banner(node: Node, share: str, root_token: str, certificates: Certifi
     if node.options.dev_stores_token:
         _store_token(root_token)
     ca_file = "" if certificates is None else str(certificates.ca)
-    _print_line(banner.development_text(node.address, share, root_token, ca_file))
+    _print_line(banner.development_text(node.address, share, root_token, ca_file, has_ui=node.config.ui))
 
 
 def _store_token(root_token: str) -> None:

@@ -93,7 +93,8 @@ async def count_entities(engine: "SystemEngine", _request: Request) -> Response:
 async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
     """Return the OpenAPI document for the mounts that are visible to the token."""
     generic, generation = bool(request.get("generic_mount_paths")), engine.parts.mounts.generation
-    wanted = generic, await list_visible_mounts(engine.parts, request)
+    visible_paths, selected = await list_visible_mounts(engine.parts, request), request.get("mount", "").strip("/")
+    wanted = generic, tuple(path for path in visible_paths if not selected or path == f"{selected}/")
     known = engine.documents.pop(wanted, None)
     if known is None or known[0] != generation:
         known = generation, msgspec.json.encode(build_document(engine.parts, wanted[1], generic_mount_paths=generic))
@@ -119,6 +120,7 @@ PATHS = (
         "internal/specs/openapi",
         fields={
             "generic_mount_paths": Bool("Write mount paths as parameters.", query=True, default=False),
+            "mount": Text("Describe only the mount at this path, such as `transit/` or `auth/ldap/`.", query=True),
             "context": Text("Context for readers of the document."),
         },
         read=read_openapi,

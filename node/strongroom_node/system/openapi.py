@@ -120,16 +120,15 @@ def _add_path(written: _DocumentBuilder, mount: Mount, path: Path, *, generic: b
     item["parameters"] = [_describe_parameter(name, fields[name], "path") for name in captures]
     if variable is not None:
         item["parameters"].append(_describe_mount_parameter(variable, mount))
-    if path.sudo:
-        item["x-vault-sudo"] = True
-    if path.unauthenticated:
-        item["x-vault-unauthenticated"] = True
-    if path.any_token:
-        item["x-strongroom-any-token"] = True
-    if path.setting:
-        item["x-strongroom-setting"] = True
-    if path.exists is not None:
-        item["x-vault-createSupported"] = True
+    flags = {
+        "x-vault-sudo": path.sudo,
+        "x-vault-unauthenticated": path.unauthenticated,
+        "x-vault-createSupported": path.exists is not None,
+        "x-strongroom-any-token": path.any_token,
+        "x-strongroom-setting": path.setting,
+        "x-strongroom-side-effects": path.side_effects,
+    }
+    item |= {name: True for name, is_set in flags.items() if is_set}
     for operation, verb in _VERBS.items():
         if path.handler(operation) is None or (
             verb in item and operation is Operation.LIST and _add_list_parameter(item)
@@ -187,7 +186,13 @@ def _build_schema(declared: Field, *, described: bool = True) -> dict[str, Any]:
         schema["x-strongroom-secret"] = True
     if declared.deprecated:
         schema["deprecated"] = True
-    return schema
+    hints = {
+        "of": declared.of,
+        "common": declared.common,
+        "base64": declared.base64,
+        "comma-separated": declared.is_comma_separated and schema.get("type") == "array",
+    }
+    return schema | {f"x-strongroom-{name}": value for name, value in hints.items() if value}
 
 
 def _describe_operation(

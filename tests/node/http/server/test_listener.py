@@ -94,33 +94,6 @@ async def test_settings_can_change():
         assert (answer.json, answer["X-B"]) == ({}, "fine")
 
 
-async def test_ui_headers():
-    async with edge() as node:
-        node.core.settings.maps["ui-headers"] = {"X-UI": ["a", "b"], "Content-Length": ["9"]}
-        client = await node.connect()
-        assert (await client.get("/ui/"))["X-UI"] == "a, b"
-        assert "X-UI" not in await client.get("/v1/a")
-        node.core.barrier.is_sealed = True
-        assert "X-UI" not in await client.get("/ui/")
-
-
-async def test_ui_headers_of_the_real_core():
-    async with running_node() as real, edge(real.core) as node:
-        await real.ask("update", "sys/config/ui/headers/X-Frame", values=["none"])
-        client = await node.connect()
-        assert (await client.get("/ui/index.html"))["X-Frame"] == "none"
-
-
-async def test_the_root_leads_to_the_ui():
-    async with edge() as node:
-        client = await node.connect()
-        answer = await client.get("/")
-        assert (answer.status, answer["Location"]) == (307, "/ui/")
-        assert (await client.get("/ui/")).errors == ["there is no web interface in this version"]
-        assert (await client.ask(message("POST", "/", body=b"{}"))).status == 404
-        assert (await client.get("/v1")).json == {"errors": []}
-
-
 async def test_request_header():
     async with edge(requires_request_header=True) as node:
         client = await node.connect()

@@ -1,0 +1,92 @@
+"""Serve the web UI from memory. It needs no token and is never forwarded, so it also works on a sealed node."""
+
+import base64
+import gzip
+import hashlib
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from strongroom_node.core.parts import Parts
+from strongroom_node.http.errors import encode_error_body
+from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.sdk.response import EncodedResponse
+
+DIRECTORY: Final = Path(__file__).parents[1] / "ui"
+ROOT: Final = "/ui/"
+
+_TARGET: Final = re.compile(r"/(?:ui(?:/[^?]*)?)?(?=\?|$)")
+_VAULT_PAGE: Final = re.compile(r"/ui/vault(?!.*/\.\.(/|$))(/.*)?")
+"""The URLs of Vault's UI: OIDC callbacks, the OIDC provider's login, and bookmarks. The page interprets them."""
+_GZIP: Final = re.compile(r"\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))", re.IGNORECASE)
+_CSP: Final = "Content-Security-Policy"
+_POLICY: Final = (
+    "default-src 'none'; script-src 'self'; style-src 'sha256-{style_hash}'; img-src 'self' data:; connect-src 'self'; "
+    "form-action 'none'; frame-ancestors 'none'; base-uri 'none'; require-trusted-types-for 'script'; "
+    "trusted-types 'none'"
+)
+_NOT_FOUND: Final = EncodedResponse(404, encode_error_body(()))
+_DISABLED: Final = EncodedResponse(
+    404, encode_error_body(("the web UI is disabled; set `ui = true` in the configuration",))
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Assets:
+    """The response for each path, plain and compressed, and the security headers of all responses."""
+
+    plain: Mapping[str, EncodedResponse]
+    compressed: Mapping[str, EncodedResponse]
+    headers: Mapping[str, str]
+
+
+@cache
+def load_assets() -> Assets:
+    """Read and compress all files once, so that a package upgrade on disk cannot mix two versions."""
+    style = (DIRECTORY / "app.css").read_text("utf-8")
+    page = (DIRECTORY / "index.html").read_text("utf-8").replace("<style></style>", f"<style>{style}</style>")
+    plain = dict.fromkeys((ROOT, f"{ROOT}index.html"), EncodedResponse(200, page.encode(), "text/html; charset=utf-8"))
+    for module in DIRECTORY.rglob("*.js"):
+        path = ROOT + module.relative_to(DIRECTORY).as_posix()
+        plain[path] = EncodedResponse(200, module.read_bytes(), "text/javascript; charset=utf-8")
+    compressed = {
+        path: EncodedResponse(200, gzip.compress(file.body, 6), file.content_type, {"Content-Encoding": "gzip"})
+        for path, file in plain.items()
+    }
+    style_hash = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()
+    headers = {
+        _CSP: _POLICY.format(style_hash=style_hash),
+        "X-Content-Type-Options": "nosniff",
+        "Referrer-Policy": "no-referrer",
+        "Vary": "Accept-Encoding",
+    }
+    return Assets(plain, compressed, headers)
+
+
+def serve_ui(assets: Assets | None, head: RequestHead, parts: Parts) -> EncodedResponse | None:
+    """Return the response to a request for `/` or below `/ui`, and None for any other. `assets` is None if disabled."""
+    target = _TARGET.match(head.target)
+    if target is None:
+        return None
+    if assets is None:
+        return _DISABLED
+    headers = dict(assets.headers)
+    if not parts.barrier.is_sealed:
+        builtin_names = {name.lower(): name for name in headers}
+        for name, values in parts.settings.read("ui-headers").items():
+            # Browsers enforce every policy in a list, so an operator's policy can only tighten ours.
+            own = [headers[_CSP]] if name.lower() == _CSP.lower() else []
+            headers[builtin_names.get(name.lower(), name)] = ", ".join([*own, *values])
+    return _select_response(assets, head, target[0]).adding(headers)
+
+
+def _select_response(assets: Assets, head: RequestHead, path: str) -> EncodedResponse:
+    if head.method not in {"GET", "HEAD"}:
+        return _NOT_FOUND
+    if path in {"/", "/ui"}:
+        return EncodedResponse(307, headers={"Location": ROOT})
+    files = assets.compressed if _GZIP.search(head.headers.get("Accept-Encoding", "")) else assets.plain
+    return files.get(ROOT if _VAULT_PAGE.fullmatch(path) else path, _NOT_FOUND)

@@ -1,0 +1,39 @@
+// The entry point: show the login, and load the rest of the UI only afterwards.
+
+import { openLogin } from "./pages/login.js";
+import { mount, redraw } from "./render.js";
+import { formatRoute, translateVaultPath } from "./router.js";
+import { isSealed, session, sessionEvents, startSession } from "./session.js";
+
+const vaultPath = location.pathname.match(/^\/ui\/vault\/(.*)/)?.[1];
+const provider = vaultPath?.match(/^identity\/oidc\/provider\/([^/]+)\/authorize$/)?.[1];
+let view = () => null;
+let controller = new AbortController();
+
+async function openScreen(signal) {
+  if (vaultPath?.endsWith("/oidc/callback")) return (await import("./pages/oidc.js")).openCallback();
+  if (provider && !isSealed()) return (await import("./pages/oidc.js")).openAuthorize(provider, signal);
+  if (!session.token && !isSealed()) return openLogin();
+  return (await import("./shell.js")).openShell(signal);
+}
+
+async function switchScreen() {
+  controller.abort();
+  const { signal } = (controller = new AbortController());
+  const opened = await openScreen(signal);
+  if (!signal.aborted) view = opened;
+  redraw();
+}
+
+if (vaultPath?.endsWith("/oidc/callback")) {
+  switchScreen();
+} else {
+  if (vaultPath !== undefined && !provider) {
+    const { namespace, version } = Object.fromEntries(new URLSearchParams(location.search));
+    history.replaceState(null, "", `/ui/${formatRoute(translateVaultPath(vaultPath), { namespace, version })}`);
+  }
+  sessionEvents.addEventListener("change", switchScreen);
+  startSession();
+  switchScreen();
+}
+mount(() => view(), document.getElementById("app"));

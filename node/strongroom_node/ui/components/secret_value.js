@@ -1,0 +1,36 @@
+// A secret value. It is not in the document until it is revealed, and is masked again soon.
+
+import { formatValue } from "../format.js";
+import { h, redraw } from "../render.js";
+import { Button } from "./basics.js";
+import { copyText } from "./status.js";
+
+const REVEAL_MS = 30_000;
+const timers = new Map();
+
+export const MASK = "••••••••••••";
+export const isRevealed = (id) => timers.has(id);
+
+export function toggleRevealed(id) {
+  clearTimeout(timers.get(id));
+  if (!timers.delete(id)) timers.set(id, setTimeout(() => toggleRevealed(id), REVEAL_MS));
+  redraw();
+}
+
+export function maskAll() {
+  for (const id of [...timers.keys()]) toggleRevealed(id);
+}
+
+document.addEventListener("visibilitychange", maskAll);
+
+export const RevealButton = (id, name) => Button({ kind: "quiet", icon: isRevealed(id) ? "hide" : "eye",
+  label: `${isRevealed(id) ? "Hide" : "Reveal"} ${name}`, onclick: () => toggleRevealed(id) });
+
+/** Draw a masked value with buttons that reveal and copy it. `id` must be unique on the page. */
+export function SecretValue(name, value, id = name) {
+  const text = formatValue(value);
+  return h("div", { class: "value" },
+    isRevealed(id) ? h("pre", { translate: "no" }, text) : h("span", { class: "mask", role: "img", "aria-label": "Hidden" }, MASK),
+    RevealButton(id, name),
+    Button({ kind: "quiet", icon: "copy", label: `Copy ${name}`, onclick: () => copyText(text, name) }));
+}

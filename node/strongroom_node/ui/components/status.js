@@ -1,0 +1,77 @@
+// The one status region, which announces each change and offers to undo it.
+
+import { h, redraw } from "../render.js";
+import { reload } from "../router.js";
+import { Button, Icon } from "./basics.js";
+
+const MESSAGE_MS = 4000;
+let current = null;
+
+function show(message) {
+  current = message;
+  redraw();
+}
+
+/** Show a short message. A success disappears by itself, and leaves a pending undo in place. */
+export function announce(text, tone = "ok") {
+  const pending = current?.undo ? current : current?.pending;
+  const message = { text, tone, pending };
+  show(message);
+  if (tone === "ok") setTimeout(() => current === message && show(pending), MESSAGE_MS);
+}
+
+/**
+ * Report a change and offer to undo it. `effect` says what undoing does. `undo` throws if the data has changed again;
+ * after it succeeds, `then` runs.
+ */
+export const offerUndo = ({ text, effect, undo, then = reload }) => show({ text, tone: "ok", effect, undo, then });
+
+export const clearStatus = () => show(null);
+
+/** Undo the last change, if there is one. */
+export async function undoLast() {
+  const offer = current?.undo ? current : current?.pending;
+  if (!offer) return;
+  show({ text: "Undoing…", tone: "info" });
+  try {
+    await offer.undo();
+    announce("Undone.");
+    await offer.then();
+  } catch (error) {
+    announce(`Not undone: ${error.message}`, "danger");
+  }
+}
+
+/** Wrap an event handler so that its failure is shown instead of thrown. */
+export const reportErrors = (handler) => async (event) => {
+  try {
+    await handler(event);
+  } catch (error) {
+    announce(error.message, "danger");
+  }
+};
+
+/** Copy text to the clipboard. `what` names it in the confirmation. */
+export async function copyText(text, what) {
+  // The Clipboard API needs HTTPS or localhost; the copy event also works over plain HTTP.
+  const fill = (event) => {
+    event.clipboardData.setData("text/plain", text);
+    event.preventDefault();
+  };
+  document.addEventListener("copy", fill);
+  let isCopied = document.execCommand("copy");
+  document.removeEventListener("copy", fill);
+  isCopied ||= await navigator.clipboard?.writeText(text).then(() => true, () => false);
+  if (isCopied) announce(`Copied ${what}.`);
+  else announce("The browser does not allow copying. Select the text instead.", "warning");
+  return isCopied;
+}
+
+export function StatusRegion() {
+  return h("div", { class: "status", role: "status" }, current && h("div", { class: `toast ${current.tone}` },
+    Icon(current.tone),
+    h("div", null, current.text, current.effect && h("p", { class: "help" }, current.effect)),
+    current.undo && Button({ icon: "undo", onclick: undoLast, "aria-keyshortcuts": "Control+Z Meta+Z" },
+      "Undo", h("kbd", { "aria-hidden": true }, navigator.platform.startsWith("Mac") ? "⌘Z" : "Ctrl Z")),
+    Button({ kind: "quiet", icon: "close", label: "Dismiss", onclick: () => show(current.pending) })));
+}

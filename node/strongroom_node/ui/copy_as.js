@@ -1,0 +1,63 @@
+// Express a request as a CLI command, a curl command and a policy rule. None of them contains a token or a secret.
+//
+// A request is what `api.send` takes, plus: `secrets`, the names of the body's secret fields; `cli`, the arguments of
+// a more specific command than read, write, list or delete; `data`, the fields for that command, if they differ from
+// the body; `capabilities`, if the method does not imply them; and `sudo`.
+
+import { formatURL } from "./api.js";
+
+const VERBS = { GET: "read", LIST: "list", POST: "write", PATCH: "patch", DELETE: "delete" };
+const CAPABILITIES = { GET: ["read"], LIST: ["list"], POST: ["update"], PATCH: ["patch"], DELETE: ["delete"] };
+
+/** Quote a word for a POSIX shell. */
+export const quote = (word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+const isFilled = ([, value]) => value != null && value !== "";
+const formatDocument = (value) => `<<'EOF'\n${JSON.stringify(value, null, 2)}\nEOF`;
+
+function mask(fields, secrets = []) {
+  return Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => [name, secrets.includes(name) ? `<${name}>` : value]));
+}
+
+// Return null if `name=value` cannot express the field. The CLI reads `@file` and `-` instead of passing them on.
+function formatArgument(name, value) {
+  const isWordList = Array.isArray(value) && value.every((item) => typeof item === "string" && !item.includes(","));
+  const text = isWordList ? value.join(",") : String(value);
+  const isPlain = (isWordList || typeof value !== "object") && !/^(@|-$|\\)|\n/.test(text) && /^[^-@=][^=]*$/.test(name);
+  return isPlain ? quote(`${name}=${text}`) : null;
+}
+
+export function formatCLI(request, namespace) {
+  const { method, path, query = {}, secrets = [] } = request;
+  const fields = request.data ?? (method === "GET" ? Object.fromEntries(Object.entries(query).filter(isFilled)) : request.body);
+  const entries = Object.entries((request.cli && !request.data ? null : fields) ?? {});
+  const words = request.cli ?? [VERBS[method], ...(method === "POST" && !entries.length ? ["-force"] : []), path];
+  const start = [...(namespace ? [`VAULT_NAMESPACE=${quote(namespace)}`] : []), "strongroom", ...words.map(quote)];
+  const hidden = entries.filter(([name]) => secrets.includes(name));
+  const rest = entries.map(([name, value]) =>
+    secrets.includes(name) ? formatArgument(name, "") && quote(`${name}=-`) : formatArgument(name, value));
+  // Standard input can supply only one value.
+  if (hidden.length > 1 || rest.includes(null)) return `${start.join(" ")} - ${formatDocument(mask(fields, secrets))}`;
+  return [start.join(" "), ...rest].join(rest.length > 3 ? " \\\n  " : " ");
+}
+
+export function formatCurl(request, origin, namespace) {
+  const { method, body, secrets } = request;
+  const lines = ['curl --header "X-Vault-Token: $VAULT_TOKEN"'];
+  if (namespace) lines.push(`--header ${quote(`X-Vault-Namespace: ${namespace}`)}`);
+  if (method === "PATCH") lines.push("--header 'Content-Type: application/merge-patch+json'");
+  if (method !== "GET" && method !== "LIST") lines.push(`--request ${method}`);
+  lines.push(quote(origin + formatURL(request)));
+  if (body && Object.keys(body).length) {
+    const isNested = request.data && request.data === body.data;
+    lines.push(`--data-binary @- ${formatDocument(isNested ? { ...body, data: mask(body.data, secrets) } : mask(body, secrets))}`);
+  }
+  return lines.join(" \\\n  ");
+}
+
+export function formatPolicy({ method, path, capabilities = CAPABILITIES[method], sudo }) {
+  const target = method === "LIST" && !path.endsWith("/") ? `${path}/` : path;
+  const names = [...capabilities, ...(sudo ? ["sudo"] : [])].map((name) => `"${name}"`);
+  return `path ${JSON.stringify(target)} {\n  capabilities = [${names.join(", ")}]\n}`;
+}

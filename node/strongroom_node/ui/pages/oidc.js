@@ -1,0 +1,98 @@
+// Both sides of OIDC in the browser: logging in at another provider, and the login page of our own provider.
+
+import { send } from "../api.js";
+import { Button, Notice, Standalone } from "../components/basics.js";
+import { h } from "../render.js";
+import { encodePath } from "../router.js";
+import { session, sessionEvents } from "../session.js";
+import { openLogin } from "./login.js";
+
+// A provider's Cross-Origin-Opener-Policy can sever `window.opener`, but not a channel.
+const CHANNEL = "strongroom-oidc";
+const LOGIN_TIMEOUT_MS = 600_000; // the lifetime of the server's state
+const OTHER_TAB_WAIT_MS = 500;
+// The server returns these only after it has validated redirect_uri. Redirecting on others would be an open redirect.
+const REDIRECTED_ERRORS = ["access_denied", "unsupported_response_type", "request_not_supported", "request_uri_not_supported"];
+
+const readQuery = () => Object.fromEntries(new URLSearchParams(location.search));
+const isWebURL = (url) => /^https?:/.test(url);
+
+function awaitCallback(state, signal) {
+  const channel = new BroadcastChannel(CHANNEL);
+  return new Promise((resolve, reject) => {
+    channel.onmessage = ({ data }) => data.state === state && resolve(data);
+    AbortSignal.any([signal, AbortSignal.timeout(LOGIN_TIMEOUT_MS)]).onabort = () => reject(new Error("The login was not completed."));
+  }).finally(() => channel.close());
+}
+
+/** Run the authorization code flow in `popup`, and return the `auth` of the response. `signal` cancels it. */
+export async function logInWithOIDC(popup, mount, role, signal) {
+  if (!popup) throw new Error("The browser blocked the login window. Allow popups for this site.");
+  try {
+    const nonce = Array.from(crypto.getRandomValues(new Uint8Array(20)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+    const redirect = `${location.origin}/ui/vault/auth/${encodePath(mount)}/oidc/callback`;
+    const body = { role, redirect_uri: redirect, client_nonce: nonce };
+    const url = (await send({ method: "POST", path: `auth/${mount}/oidc/auth_url`, body, token: "" })).data.auth_url;
+    if (!isWebURL(url)) throw new Error(`The role does not exist, or its allowed_redirect_uris lacks ${redirect}`);
+    popup.opener = null; // or the provider could navigate this tab
+    popup.location = url;
+    const { state, code, error, error_description } = await awaitCallback(new URL(url).searchParams.get("state"), signal);
+    if (error) throw new Error(`The provider rejected the login: ${error_description ?? error}`);
+    return (await send({ method: "GET", path: `auth/${mount}/oidc/callback`, query: { state, code, client_nonce: nonce }, token: "" })).auth;
+  } finally {
+    popup.close();
+  }
+}
+
+/** In the popup: pass the provider's response to the tab that started the login. */
+export function openCallback() {
+  new BroadcastChannel(CHANNEL).postMessage(readQuery());
+  history.replaceState(null, "", location.pathname);
+  close();
+  return () => Standalone("Almost done", h("p", null, "You can close this window. The login continues in the tab where you started it."));
+}
+
+function redirect(query, parameters) {
+  const url = new URL(query.redirect_uri);
+  for (const [name, value] of Object.entries({ ...parameters, state: query.state })) if (value) url.searchParams.set(name, value);
+  location.replace(url);
+  return () => Standalone("Logged in", h("p", null, "Returning to the application…"));
+}
+
+const openedAt = Date.now();
+let hasAskedAgain = false;
+
+// Ask for credentials although there is a session. The login reopens this page.
+function requireNewLogin(purpose) {
+  hasAskedAgain = true;
+  return openLogin(purpose);
+}
+
+/** Log the user in, request an authorization code from our provider, and redirect to the client with it. */
+export async function openAuthorize(provider, signal) {
+  const query = readQuery();
+  const prompts = query.prompt?.split(" ") ?? [];
+  const purpose = "An application asks you to log in with Strongroom.";
+  if (!session.token && Date.now() - openedAt < OTHER_TAB_WAIT_MS) {
+    await new Promise((resolve) => {
+      setTimeout(resolve, OTHER_TAB_WAIT_MS);
+      sessionEvents.addEventListener("change", resolve, { once: true });
+    });
+  }
+  if (signal.aborted) return null;
+  // Without a token the server validates nothing, so not even prompt=none may redirect.
+  if (!session.token) return requireNewLogin(purpose);
+  if (prompts.includes("login") && !hasAskedAgain) return requireNewLogin(purpose);
+  try {
+    const { prompt, ...body } = query;
+    const { code } = await send({ method: "POST", path: `identity/oidc/provider/${decodeURIComponent(provider)}/authorize`, body });
+    return redirect(query, { code });
+  } catch (failure) {
+    const { error, error_description } = failure.body ?? {};
+    if (error === "max_age_violation") {
+      return prompts.includes("none") ? redirect(query, { error: "login_required" }) : requireNewLogin("The application requires a new login.");
+    }
+    if (REDIRECTED_ERRORS.includes(error)) return redirect(query, { error, error_description });
+    return () => Standalone("Login failed", Notice("danger", failure.message), Button({ href: "/ui/" }, "Open Strongroom"));
+  }
+}

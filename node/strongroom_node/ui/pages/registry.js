@@ -1,0 +1,69 @@
+// All pages. The first one that matches a route, and whose endpoint the server has, is opened.
+//
+//   id, load   A name, and the import of a module whose default export is `async (page) => view` (see shell.js).
+//   path       The page's route. `matches(path, mount)` claims further routes.
+//   endpoint   An OpenAPI path of `sys/`. Without it the page is hidden, as during a rolling upgrade.
+//   when       A further condition, such as a mount of some type.
+//   menu       `{group, title, icon}` of the sidebar entry, shown if the token has `needs`: `[path, ...capabilities]`.
+//   widget     Imports a module whose default export is `(page) => view`, drawn in the top bar if the token has `needs`.
+//   secretTab  `{title, query(path)}` of a tab on every key/value secret that links to the page.
+//   whenSealed The page replaces the login while the node is sealed.
+//   examples   Routes that the tests of the whole UI visit besides `path`. tests/support/ui_sample.py creates their data.
+
+import { catalog, findMount, hasEndpoint } from "../catalog.js";
+import { link } from "../router.js";
+
+/** The paths of `sys/` that have generic pages. The others have a page of their own, or are no use in a browser. */
+export const SYSTEM_TOOLS = /^sys\/(policies\/password|quotas|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
+
+export const PAGES = [
+  { id: "home", path: "", load: () => import("./home.js") },
+  {
+    id: "enable", path: "sys/mounts", matches: (path) => path === "sys/auth", load: () => import("./mount_enable.js"),
+    examples: ["sys/auth", "sys/mounts?type=pki"],
+  },
+  {
+    id: "mount-settings", matches: (path) => /^sys\/(mounts|auth)\/.+\/tune$/.test(path), load: () => import("./mount_settings.js"),
+    examples: ["sys/mounts/secret/tune"],
+  },
+  {
+    id: "policies", path: "sys/policies/acl/", matches: (path) => `${path}/`.startsWith("sys/policies/acl/"),
+    menu: { group: "Access", title: "Policies", icon: "shield" }, needs: ["sys/policies/acl/", "list"],
+    load: () => import("./policies.js"), examples: ["sys/policies/acl/team", "sys/policies/acl/team?view=edit"],
+  },
+  {
+    id: "identity", path: "identity/", menu: { group: "Access", title: "Identity", icon: "user" },
+    needs: ["identity/entity/name/", "list"], load: () => import("./generic/index.js"),
+  },
+  // Pages with a path of their own go above this line.
+  {
+    id: "tools", path: "sys/", matches: (path) => SYSTEM_TOOLS.test(path), when: () => Boolean(findMount("sys/")),
+    menu: { group: "Operations", title: "Tools", icon: "settings" }, load: () => import("./generic/index.js"),
+  },
+  {
+    id: "kv", matches: (_, mount) => ["kv", "generic", "cubbyhole"].includes(mount?.type), load: () => import("./kv/index.js"),
+    examples: ["secret/", "secret/team/db", "secret/team/db?view=edit", "secret/team/db?view=history",
+      "secret/team/db?view=metadata", "secret/team/?view=edit", "cubbyhole/"],
+  },
+  {
+    id: "generic", matches: (_, mount) => mount && mount.type !== "system", load: () => import("./generic/index.js"),
+    examples: ["pki/", "pki/roles/", "pki/issue/web", "transit/keys/orders", "auth/userpass/users/alice?view=edit"],
+  },
+];
+
+const exists = (page) => (!page.endpoint || hasEndpoint(page.endpoint)) && (page.when?.() ?? true);
+
+/** Return whether the server has the page's endpoint. */
+export const isAvailable = (id) => PAGES.some((page) => page.id === id && exists(page));
+
+/** Return the pages that exist and that the token may use. */
+export const listPermitted = () => PAGES.filter((page) => exists(page) && (!page.needs || catalog.can(...page.needs)));
+
+/** Return the tabs that other pages add to a secret. */
+export const listSecretTabs = (path) => listPermitted().filter((page) => page.secretTab)
+  .map((page) => ({ text: page.secretTab.title, href: link(page.path, page.secretTab.query(path)) }));
+
+export function findPage(path) {
+  const mount = findMount(path);
+  return PAGES.find((page) => !page.whenSealed && (page.path === path || page.matches?.(path, mount)) && exists(page));
+}

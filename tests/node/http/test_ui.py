@@ -1,0 +1,117 @@
+"""Serving the web UI: its files, its headers, and what changes when it is disabled."""
+
+import base64
+import gzip
+import hashlib
+import re
+
+import pytest
+from support.edge import edge, message
+from support.node import running_node
+
+from strongroom_node.http import ui
+from strongroom_node.http.settings import CORSSettings
+
+FILES = sorted(path for path in ui.DIRECTORY.rglob("*") if path.is_file())
+MODULES = [f"/ui/{path.relative_to(ui.DIRECTORY)}" for path in FILES if path.suffix == ".js"]
+MISSING = ["/ui/absent.js", "/ui/app.css", "/ui/../version.py", "/ui/%2e%2e/version.py", "/ui/vault/../../v1/sys/init"]
+
+
+async def test_every_response_has_the_security_headers():
+    async with edge(ui=True) as node:
+        client = await node.connect()
+        style = re.search(rb"<style>(.+)</style>", (await client.get("/ui/")).body, re.DOTALL)[1]
+        policy = (
+            f"default-src 'none'; script-src 'self'; style-src 'sha256-{base64.b64encode(hashlib.sha256(style).digest()).decode()}'; "
+            "img-src 'self' data:; connect-src 'self'; form-action 'none'; frame-ancestors 'none'; base-uri 'none'; "
+            "require-trusted-types-for 'script'; trusted-types 'none'"
+        )
+        for path in ["/ui/", *MODULES, *MISSING]:
+            response = await client.get(path)
+            assert response.status == (404 if path in MISSING else 200), path
+            assert response["Content-Security-Policy"] == policy
+            assert (response["X-Content-Type-Options"], response["Referrer-Policy"]) == ("nosniff", "no-referrer")
+            assert response["Cache-Control"] == "no-store"
+
+
+def test_no_file_parses_markup_runs_text_stores_data_or_names_another_host():
+    forbidden = re.compile(
+        r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|new Function|localStorage|sessionStorage"
+        r"|indexedDB|document\.cookie|console\.|https?://(?!www\.w3\.org/2000/svg)\w"
+    )
+    assert not {path.name: match[0] for path in FILES if (match := forbidden.search(path.read_text()))}
+
+
+def test_the_ui_is_small():
+    assert sum(path.stat().st_size for path in FILES) < 250 * 1024
+
+
+@pytest.mark.parametrize(
+    ("accepted", "is_compressed"), [("br, gzip", True), ("gzip;q=0.5", True), ("gzip; q=0", False)]
+)
+async def test_files_are_compressed_if_the_client_accepts_it(accepted, is_compressed):
+    async with edge(ui=True) as node:
+        client = await node.connect()
+        response = await client.ask(message("GET", "/ui/app.js", f"Accept-Encoding: {accepted}"))
+        assert ("Content-Encoding" in response) == is_compressed
+        body = gzip.decompress(response.body) if is_compressed else response.body
+        assert body == (ui.DIRECTORY / "app.js").read_bytes()
+
+
+async def test_the_root_and_the_urls_of_vault_lead_to_the_page():
+    async with edge(ui=True) as node:
+        client = await node.connect()
+        page = (await client.get("/ui/")).body
+        for path in ("/", "/ui"):
+            response = await client.get(path)
+            assert (response.status, response["Location"]) == (307, "/ui/")
+        for path in ("auth/oidc/oidc/callback?code=1", "identity/oidc/provider/a/authorize", "secrets/kv/show/a.js"):
+            assert (await client.get(f"/ui/vault/{path}")).body == page
+        assert (await client.ask(message("POST", "/", body=b"{}"))).status == 404
+        assert (await client.get("/v1")).json == (await client.get("/uix")).json == {"errors": []}
+
+
+@pytest.mark.parametrize("settings", [{}, {"ui": True, "metrics_only": True}])
+async def test_a_disabled_ui_is_not_found_and_not_loaded(settings):
+    ui.load_assets.cache_clear()
+    async with edge(**settings) as node:
+        client = await node.connect()
+        assert {(await client.get(path)).status for path in ("/", "/ui/", "/ui/app.js", "/ui/vault/auth")} == {404}
+    assert ui.load_assets.cache_info().currsize == 0
+
+
+async def test_custom_headers_apply_to_the_ui_while_unsealed():
+    async with edge(ui=True) as node:
+        node.core.settings.maps["ui-headers"] = {"X-UI": ["a", "b"], "Content-Length": ["9"]}
+        client = await node.connect()
+        assert (await client.get("/ui/"))["X-UI"] == "a, b"
+        assert "X-UI" not in await client.get("/v1/a")
+        node.core.barrier.is_sealed = True
+        response = await client.get("/ui/")
+        assert (response.status, "X-UI" in response) == (200, False)
+
+
+async def test_a_custom_policy_is_enforced_besides_ours():
+    async with running_node() as real, edge(real.core, ui=True) as node:
+        await real.ask("update", "sys/config/ui/headers/content-security-policy", values=["img-src 'none'"])
+        client = await node.connect()
+        assert (await client.get("/ui/"))["Content-Security-Policy"].endswith("trusted-types 'none', img-src 'none'")
+
+
+async def test_cors_does_not_reject_the_requests_of_the_ui_itself():
+    async with edge(ui=True, cors=CORSSettings(("https://portal.example",))) as node:
+        client = await node.connect()
+        for site, status in (("same-origin", 200), ("cross-site", 403)):
+            request = message("GET", "/v1/a", "Origin: https://vault.example", f"Sec-Fetch-Site: {site}")
+            assert (await client.ask(request)).status == status
+
+
+async def test_a_client_may_prefer_200_to_404():
+    async with running_node() as real, edge(real.core) as node:
+        client = await node.connect()
+        token, prefer = "X-Vault-Token: root", "Prefer: wait=1, not-found=200"
+        assert (await client.ask(message("GET", "/v1/cubbyhole/a", token))).status == 404
+        response = await client.ask(message("GET", "/v1/cubbyhole/a", token, prefer))
+        assert (response.status, response["Preference-Applied"], response.errors) == (200, "not-found=200", [])
+        denied = await client.ask(message("GET", "/v1/cubbyhole/a", prefer))
+        assert (denied.status, "Preference-Applied" in denied) == (403, False)

@@ -1,0 +1,154 @@
+"""Drive the web UI in Chromium, and prepare its data through the API."""
+
+import json
+import os
+import secrets
+import shutil
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
+
+CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
+TIMEOUT_MS = 60_000  # for a busy machine
+ARGUMENTS = [
+    # The browser must contact nothing but the test's server.
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--disable-quic",
+    "--no-first-run",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--disable-gpu",
+]
+
+
+@contextmanager
+def running_chromium() -> Iterator[Browser]:
+    expect.set_options(timeout=TIMEOUT_MS)
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=ARGUMENTS, chromium_sandbox=False)
+        try:
+            yield browser
+        finally:
+            browser.close()
+
+
+def is_full_run() -> bool:
+    """Return whether `make ui-full` asks for larger counts."""
+    return bool(os.environ.get("STRONGROOM_UI_FULL"))
+
+
+def unique(prefix: str) -> str:
+    """Return a name that no other test on the shared server uses."""
+    return f"{prefix}-{secrets.token_hex(3)}"
+
+
+@dataclass(frozen=True)
+class API:
+    """A minimal synchronous client. Playwright's event loop occupies the thread, so asynchronous clients cannot run."""
+
+    address: str
+    token: str
+
+    def send(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+        data = None if body is None else json.dumps(body).encode()
+        request = urllib.request.Request(
+            f"{self.address}/v1/{path}", data, {"X-Vault-Token": self.token}, method=method
+        )
+        try:
+            response = urllib.request.urlopen(request, timeout=TIMEOUT_MS / 1000)
+        except urllib.error.HTTPError as error:
+            response = error
+        with response:
+            return response.status, json.loads(response.read() or "{}")
+
+    def write(self, path: str, /, **body: Any) -> Any:
+        status, response = self.send("POST", path, body)
+        assert status < 300, (path, response)
+        return response
+
+    def read(self, path: str) -> Any:
+        """Return the data at a path, or None for a 404."""
+        status, response = self.send("GET", path)
+        assert status in {200, 404}, (path, response)
+        return response["data"] if status == 200 else None
+
+    def mount(self, kind: str) -> str:
+        """Enable a new secrets engine, and return its path."""
+        path = unique(kind)
+        self.write(f"sys/mounts/{path}", type=kind)
+        return path
+
+    def create_token(self, policy: str) -> str:
+        """Return a new token with the default policy and the given rules."""
+        name = unique("policy")
+        self.write(f"sys/policies/acl/{name}", policy=policy)
+        return self.write("auth/token/create", policies=[name])["auth"]["client_token"]
+
+
+class Tab:
+    """One browser tab. `problems` collects console errors, CSP violations and uncaught exceptions."""
+
+    def __init__(self, context: BrowserContext, address: str) -> None:
+        self.address = address
+        self.page: Page = context.new_page()
+        self.problems: list[str] = []
+        self.allowed: list[str] = []
+        self.page.set_default_timeout(TIMEOUT_MS)
+        self.page.on("console", self._record)
+        self.page.on("pageerror", lambda error: self.problems.append(f"{error}\n{error.stack}"))
+
+    def _record(self, message: ConsoleMessage) -> None:
+        if message.type in {"error", "warning"}:
+            self.problems.append(f"{message.text} ({message.location['url']})")
+
+    def allow(self, *texts: str) -> None:
+        """Permit console errors that contain one of the texts, such as `status of 403`."""
+        self.allowed += texts
+
+    def list_unexpected(self) -> list[str]:
+        return [problem for problem in self.problems if not any(text in problem for text in self.allowed)]
+
+    def load(self, route: str = "") -> None:
+        self.page.goto(f"{self.address}/ui/#{route}")
+
+    def log_in(self, token: str, route: str = "") -> None:
+        self.load(route)
+        self.page.get_by_label("Token").fill(token)
+        self.page.keyboard.press("Enter")
+        self.wait()
+
+    def wait(self) -> None:
+        """Wait until the current page has loaded its data."""
+        self.page.wait_for_selector("main[aria-busy=false]")
+
+    def go(self, route: str) -> None:
+        """Open a route such as `secret/db?view=history`, even the current one, and wait for its data."""
+        self.page.evaluate(
+            """(route) => {
+              history.pushState(null, "", `#${route}`);
+              dispatchEvent(new Event("hashchange"));
+            }""",
+            route,
+        )
+        self.wait()
+
+    def click(self, name: str) -> None:
+        """Click the button or link with this name: in the open dialog, or else in the page."""
+        scope = self.page.locator("dialog, body:not(:has(dialog)) main")
+        controls = scope.get_by_role("button", name=name, exact=True).or_(
+            scope.get_by_role("link", name=name, exact=True)
+        )
+        controls.first.click()
+
+    def expect_status(self, text: str) -> None:
+        expect(self.page.get_by_role("status")).to_contain_text(text)
+
+    def expect_title(self, text: str) -> None:
+        expect(self.page.locator("main[aria-busy=false] h1")).to_have_text(text)

@@ -1,0 +1,82 @@
+"""One Chromium and one server for all browser tests. A console error or CSP violation fails the test that causes it."""
+
+import os
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser
+from support.browser import API, CHROMIUM, Tab, running_chromium
+from support.server import Server, running_dev
+from support.ui_sample import create_sample
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Mark all browser tests as slow."""
+    for item in items:
+        if Path(__file__).parent in item.path.parents:
+            item.add_marker(pytest.mark.slow)
+
+
+@pytest.fixture(scope="session")
+def browser() -> Iterator[Browser]:
+    if CHROMIUM is None:
+        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)("needs Chromium: apt-get install chromium")
+    with running_chromium() as started:
+        yield started
+
+
+@pytest.fixture(scope="session")
+def server(browser: Browser) -> Iterator[Server]:
+    """A dev server with the sample data, which tests only read. For changes, each creates its own mounts and names."""
+    with running_dev() as started:
+        create_sample(API(started.address, started.token))
+        yield started
+
+
+@pytest.fixture(scope="session")
+def api(server: Server) -> API:
+    return API(server.address, server.token)
+
+
+@pytest.fixture
+def open_tab(browser: Browser, server: Server) -> Iterator[Callable[..., Tab]]:
+    """Open a blank tab in a new browser profile, or in the profile of `beside`. `options` are Playwright's."""
+    tabs: list[Tab] = []
+
+    def open_one(address: str = server.address, beside: Tab | None = None, **options: object) -> Tab:
+        tabs.append(Tab(browser.new_context(**options) if beside is None else beside.page.context, address))
+        return tabs[-1]
+
+    yield open_one
+    problems = [problem for tab in tabs for problem in tab.list_unexpected()]
+    for context in {tab.page.context for tab in tabs}:
+        context.close()
+    assert not problems
+
+
+@pytest.fixture(scope="session")
+def shared_tab(browser: Browser, server: Server) -> Tab:
+    tab = Tab(browser.new_context(), server.address)
+    tab.log_in(server.token)
+    return tab
+
+
+@pytest.fixture
+def tab(shared_tab: Tab, server: Server) -> Iterator[Tab]:
+    """A tab that is logged in as root. It is shared, because a new browser profile costs a second of CPU time."""
+    yield shared_tab
+    problems = shared_tab.list_unexpected()
+    shared_tab.page.evaluate(
+        """async (token) => {
+          history.replaceState(null, "", "#");
+          await (await import("/ui/session.js")).logIn(token, { isOwned: false });
+          await new Promise(setTimeout);
+        }""",
+        server.token,
+    )
+    shared_tab.wait()
+    shared_tab.problems.clear()
+    shared_tab.allowed.clear()
+    assert not problems

@@ -1,0 +1,70 @@
+"""Checks of the whole UI. They walk the page registry, so they cover every page that is added to it."""
+
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+from support.browser import Tab
+from support.ui_sample import MARKED_SECRET
+
+LIST_ROUTES = """async () => {
+  const { PAGES, isAvailable } = await import("/ui/pages/registry.js");
+  return PAGES.filter((page) => !page.whenSealed && isAvailable(page.id)).flatMap((page) =>
+    [page.path, ...(page.examples ?? [])].filter((route) => route !== undefined).map((route) => [page.id, route]));
+}"""
+READ_STORAGE = """async () => [
+  document.cookie, ...Object.keys(localStorage), ...Object.keys(sessionStorage), history.state, window.name,
+  ...(await indexedDB.databases()), ...(await caches.keys()), ...(await navigator.serviceWorker.getRegistrations()),
+].filter(Boolean)"""
+LIST_ATTRIBUTES = """() => [document.title, ...[...document.querySelectorAll("*")].flatMap(
+  (element) => [...element.attributes].map(({ value }) => value))].join(" ")"""
+
+
+def visit_all(tab: Tab):
+    """Open each route, and yield it once its page shows."""
+    for page, route in tab.page.evaluate(LIST_ROUTES):
+        tab.go(route)
+        assert tab.page.locator("main").get_attribute("data-page") == page, route
+        assert "failed to load" not in tab.page.inner_text("main"), route
+        yield route
+
+
+def test_no_page_leaves_a_secret_or_the_token_behind(open_tab, api, server):
+    token = api.write("auth/token/create")["auth"]["client_token"]
+    tab = open_tab()
+    urls = []
+    tab.page.on("request", lambda request: urls.append(request.url))
+    tab.log_in(token)
+    attributes = []
+    for route in visit_all(tab):
+        assert MARKED_SECRET not in tab.page.content(), route
+        tab.page.evaluate("document.querySelectorAll('[aria-label^=Reveal]').forEach((button) => button.click())")
+        attributes.append(tab.page.evaluate(LIST_ATTRIBUTES))
+    history = tab.page.context.new_cdp_session(tab.page).send("Page.getNavigationHistory")
+    traces = f"{urls} {history} {attributes} {server.log}"
+    assert MARKED_SECRET not in traces
+    assert token not in traces
+    assert tab.page.evaluate(READ_STORAGE) == tab.page.context.cookies() == []
+    assert all(url.startswith(f"{server.address}/") for url in urls)
+
+
+@pytest.mark.parametrize(("scheme", "width"), [("light", 1280), ("dark", 360)])
+def test_every_page_is_accessible(open_tab, server, scheme, width):
+    tab = open_tab(color_scheme=scheme, viewport={"width": width, "height": 800}, bypass_csp=True)
+    tab.load()
+    tab.page.wait_for_selector("form")
+    tab.page.evaluate(Axe().axe_script)
+    problems = {}
+
+    def check(name):
+        violations = tab.page.evaluate("axe.run({resultTypes: ['violations']}).then((result) => result.violations)")
+        problems.update({(name, each["id"]): each["nodes"][0]["html"] for each in violations})
+        if tab.page.evaluate("document.documentElement.scrollWidth") > width:
+            problems[name, "scrolls horizontally"] = ""
+
+    check("login")
+    tab.log_in(server.token)
+    for route in visit_all(tab):
+        check(route)
+    tab.go("secret/team/db")
+    tab.click("Copy as")
+    check("dialog")
+    assert not problems
