@@ -3,7 +3,9 @@
 import json
 import os
 import platform
+import shlex
 import subprocess
+import sys
 from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
@@ -47,6 +49,7 @@ def write(kind: str, machine: dict[str, Any], method: dict[str, Any], **measured
     """Write the result of today; a second one of the same kind and day replaces it."""
     date = datetime.now(UTC).strftime("%Y-%m-%d")
     result = {"kind": kind, "date": date, "machine": machine, "versions": versions(), "method": method, **measured}
+    result["command"] = shlex.join(["python", "-m", "benchmarks", *sys.argv[1:]])
     path = FOLDER / f"{date}-{kind}.json"
     path.write_text(as_text(result))
     print(f"written to {path.relative_to(PROJECT)}")
@@ -68,3 +71,12 @@ def as_text(result: Result) -> str:
 def newest(kind: str) -> Result | None:
     files = sorted(FOLDER.glob(f"*-{kind}.json"))
     return json.loads(files[-1].read_text()) if files else None
+
+
+def load_current_run() -> dict[str, Result]:
+    """Return, by kind, the results that were measured at the same commit as the latest comparison."""
+    latest = {
+        result["kind"]: result for result in (json.loads(file.read_text()) for file in sorted(FOLDER.glob("*.json")))
+    }
+    commit = latest["compare"]["versions"]["commit"]
+    return {kind: result for kind, result in latest.items() if result["versions"]["commit"] == commit}

@@ -8,7 +8,6 @@ import argparse
 import asyncio
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -19,6 +18,7 @@ from cryptography import x509
 from support.mounted import Clock, Mounted, a_mount
 
 from benchmarks import results
+from benchmarks.figures import Figure, report_figures
 from strongroom_cluster.store import open_store
 from strongroom_node.engines.pki import ENGINE, records
 from strongroom_node.engines.pki.crl_publisher import REVOKED, authorities, publish, put_new
@@ -180,14 +180,12 @@ async def revoked(folder: Path, many: int) -> Iterator[tuple[str, float, float]]
     )
 
 
-async def measured(many: int) -> list[dict[str, Any]]:
-    rows = []
+async def measure_all(many: int) -> list[Figure]:
+    figures: list[Figure] = []
     for measure in (stored, revoked):
         with tempfile.TemporaryDirectory(prefix="strongroom-authority-") as folder:
-            for name, value, bound in await measure(Path(folder), many):
-                rows.append({"name": name, "value": round(value, 3), "at most": round(bound, 3)})
-                print(f"{name:<60} {value:>14,.2f}" + (f"   at most {bound:,.2f}" if bound else ""), flush=True)
-    return rows
+            figures += await measure(Path(folder), many)
+    return figures
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -196,9 +194,8 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--no-write", action="store_true", help="print only")
     options = parser.parse_args(arguments)
     machine = results.describe_machine()
-    rows = asyncio.run(measured(options.get_list))
-    missed = [row["name"] for row in rows if row["at most"] and row["value"] > row["at most"]]
-    print("\nnot reached: " + ", ".join(missed) if missed else "\neverything promised was reached", file=sys.stderr)
-    if not options.no_write:
-        results.write("authority", machine, {"certificates": options.get_list}, rows=rows, missed=missed)
-    return 1 if missed else 0
+    figures = asyncio.run(measure_all(options.many))
+    method = (
+        f"One process without a network, with {options.many:,} stored certificates, and then with as many revoked ones."
+    )
+    return report_figures("authority", "A large CA", method, machine, figures, write=not options.no_write)

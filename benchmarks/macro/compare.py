@@ -127,11 +127,7 @@ def main(arguments: Sequence[str]) -> int:
     with Progress(len(chosen)) as progress:
         comparison = Comparison(options, progress)
         comparison.run(chosen)
-    print(
-        "\nnot reached:\n  " + "\n  ".join(comparison.missed)
-        if comparison.missed
-        else "\neverything promised was reached"
-    )
+    print("\nmissed targets:\n  " + "\n  ".join(comparison.missed) if comparison.missed else "\nall targets were met")
     if not options.no_write:
         method = {
             "rounds": options.rounds,

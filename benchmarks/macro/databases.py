@@ -151,7 +151,7 @@ def main(arguments: Sequence[str]) -> int:
     method = {"users": options.users, "leases": options.leases}
     for line in users_table(method, row).rows:
         print(f"{line[0]:<38}" + "".join(f" {cell:>16}" for cell in line[1:]))
-    print("not reached: " + "; ".join(missed) if missed else "everything promised was reached")
+    print("missed targets: " + "; ".join(missed) if missed else "all targets were met")
     if not options.no_write:
         results.write("databases", machine, method, row=row, missed=missed)
     return 0

@@ -106,7 +106,7 @@ def main(arguments: Sequence[str]) -> int:
             f"p99 of reads is {row['busy_p99_ms'] / row['quiet_p99_ms']:.1f} times as long, wanted {RATIO_MAX}"
         )
     print(", ".join(f"{name} {value}" for name, value in row.items()))
-    print("not reached: " + "; ".join(missed) if missed else "everything promised was reached")
+    print("missed targets: " + "; ".join(missed) if missed else "all targets were met")
     if not options.no_write:
         results.write("expiry", machine, {"ends_within_seconds": END_SECONDS}, row=row, missed=missed)
     return 0

@@ -100,7 +100,7 @@ def main(arguments: Sequence[str]) -> int:
                 grow(peer, KINDS[kind], 0, count)
             rows.append(measure(peer, options.secrets, options.times, progress))
     failed = missed(rows)
-    print("\nnot reached:\n  " + "\n  ".join(failed) if failed else "\neverything promised was reached")
+    print("\nmissed targets:\n  " + "\n  ".join(failed) if failed else "\nall targets were met")
     if not options.no_write:
         method = {"kill": "SIGKILL", "clients": "one on each other node", "leases": options.leases}
         results.write("failover", machine, method, rows=rows, missed=failed)

@@ -170,7 +170,7 @@ def main(arguments: Sequence[str]) -> int:
             grown = run(KINDS[name], options.most, progress)
             rows += grown
             failed += missed(grown)
-    print("\nnot reached:\n  " + "\n  ".join(failed) if failed else "\neverything promised was reached")
+    print("\nmissed targets:\n  " + "\n  ".join(failed) if failed else "\nall targets were met")
     if not options.no_write:
         method = {"reads": f"{READS} different ones from all over the store", "versions": f"{VERSIONS} of each secret"}
         results.write("scale", machine, method, rows=rows, missed=failed)

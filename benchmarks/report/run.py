@@ -1,4 +1,4 @@
-"""Makes docs/performance.md, its plots, and one HTML page that holds everything, from the newest result of each kind."""
+"""Generate docs/performance.md, its plots, and a self-contained HTML page from the results of the current run."""
 
 import argparse
 import base64
@@ -15,7 +15,8 @@ PLOTS = PROJECT / "docs" / "performance"
 HTML = PROJECT / "run" / "performance.html"
 
 INTRODUCTION = (
-    "`make bench-report` generates this page from the result files. "
+    "`make bench-report` generates this page from the results of one commit. "
+    "Run a command with `PYTHONPATH=tests` and the Python of `.venv`. "
     "[benchmarks/README.md](../benchmarks/README.md) describes the method and the targets."
 )
 STYLE = """

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from benchmarks.macro.cases import CLOSED, EVERY, OPEN, Case, cpu_wanted
-from benchmarks.results import Result, newest
+from benchmarks.results import Result, load_current_run
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class Section:
     parts: Sequence[Part]
 
 
-def conditions(result: Result) -> str:
+def describe_conditions(result: Result) -> str:
     machine, versions = result["machine"], result["versions"]
     peer = f", OpenBao {versions['openbao']}" if "openbao" in versions else ""
     return (
@@ -44,18 +44,18 @@ def conditions(result: Result) -> str:
     )
 
 
-def promises(result: Result) -> list[Part]:
+def list_missed_targets(result: Result) -> list[Part]:
     if not result["missed"]:
-        return ["All targets were met."]
+        return []
     return [Table([["Missed targets"], *([line] for line in result["missed"])])]
 
 
 # --- beside OpenBao ----------------------------------------------------------------------------------
 
 
-def compared(result: Result) -> list[Part]:
+def report_comparison(result: Result) -> list[Part]:
     rows = [(Case(**row["case"]), row) for row in result["rows"]]
-    parts: list[Part] = [conditions(result), Plot("cpu", "CPU time per request"), closed_table(rows)]
+    parts: list[Part] = [Plot("cpu", "CPU time per request"), closed_table(rows)]
     if any(case.loop == OPEN for case, _ in rows):
         parts += [
             "Latency at a constant rate of half of OpenBao's throughput, measured from each request's scheduled time:",
@@ -64,7 +64,7 @@ def compared(result: Result) -> list[Part]:
         ]
     if result["footprints"]:
         parts += ["Resource use of an idle node, and its startup time:", footprints(result["footprints"])]
-    return [*parts, *promises(result)]
+    return [*parts, *list_missed_targets(result)]
 
 
 def closed_table(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
@@ -106,7 +106,7 @@ def footprints(found: Sequence[dict[str, Any]]) -> Table:
 # --- the others --------------------------------------------------------------------------------------
 
 
-def profiled(result: Result) -> list[Part]:
+def report_profile(result: Result) -> list[Part]:
     names = [row["workload"] for row in result["rows"]]
     steps = list(dict.fromkeys(step for row in result["rows"] for step in row["steps_us"]))
     lines = [["CPU us per request", *names]]
@@ -115,7 +115,6 @@ def profiled(result: Result) -> list[Part]:
     floor = [["Baseline, measured in the same run", "CPU us"]]
     floor += [[one["part"], f"{one['cpu_us']:.1f}"] for one in result["floors"]]
     return [
-        conditions(result),
         "The steps of a request, in order. Time in the storage layer and in libraries counts toward the calling step.",
         Plot("steps", "CPU time of each step"),
         Table(lines),
@@ -130,19 +129,19 @@ def parts(result: Result) -> list[Part]:
         [row["part"], f"{row['cpu_us']:,.1f}", f"{row['budget_us']:g}" if row["budget_us"] else ""]
         for row in result["rows"]
     ]
-    return [conditions(result), Table(lines)]
+    return [Table(lines)]
 
 
-def scaled(result: Result) -> list[Part]:
+def report_scaling(result: Result) -> list[Part]:
     lines = [["", "write, CPU us", "read, CPU us", "startup s", "resident MiB", "disk MiB"]]
     for row in result["rows"]:
         reads = ", ".join(f"{name} {cpu_us:.0f}" for name, cpu_us in row["read_cpu_us"].items())
         cells = [f"{row['start_seconds']:.1f}", f"{row['resident_mib']:,}", f"{row['disk_mib']:,}"]
         lines.append([f"{row['count']:,} {row['kind']}", f"{row['write_cpu_us']:.0f}", reads, *cells])
-    return [conditions(result), Plot("scale", "Cost as the store grows"), Table(lines), *promises(result)]
+    return [Plot("scale", "Cost as the store grows"), Table(lines), *list_missed_targets(result)]
 
 
-def failed_over(result: Result) -> list[Part]:
+def report_failover(result: Result) -> list[Part]:
     lines = [["three nodes", "secrets", "median ms", "max ms", "failovers"]]
     lines += [
         [row["peer"], f"{row['secrets']:,}", f"{row['median_ms']:.0f}", f"{row['max_ms']:.0f}", str(row["times"])]
@@ -150,45 +149,44 @@ def failed_over(result: Result) -> list[Part]:
     ]
     leases = f"{result['method']['leases']:,}"
     text = f"Time from SIGKILL of the active node to the first acknowledged write, with {leases} leases stored:"
-    return [conditions(result), text, Table(lines), *promises(result)]
+    return [text, Table(lines), *list_missed_targets(result)]
 
 
-def stormed(result: Result) -> list[Part]:
+def report_storm(result: Result) -> list[Part]:
     lines = [["", "p50 ms", "p99 ms"]]
     lines += [
         [name, *(f"{row[of] / 1000:.2f}" for of in ("p50_us", "p99_us"))] for name, row in result["reads"].items()
     ]
     text = f"Read latency at a constant rate, alone and while {result['method']['callers']} clients continuously log in with passwords:"
-    return [conditions(result), text, Table(lines), *promises(result)]
+    return [text, Table(lines), *list_missed_targets(result)]
 
 
-def soaked(result: Result) -> list[Part]:
+def report_soak(result: Result) -> list[Part]:
     rows, method = result["rows"], result["method"]
     names = ("cpu_us", "p99_us", "anonymous_mib", "descriptors", "disk_mib")
     lines = [["", "first sample", "middle", "last"]]
     lines += [[name, *(f"{rows[at][name]:g}" for at in (0, len(rows) // 2, -1))] for name in names]
     total = sum(row["requests"] for row in rows)
     text = f"{method['minutes']:g} minutes, {total:,} requests, {sum(row['bad'] for row in rows)} errors."
-    return [conditions(result), text, Table(lines), *promises(result)]
+    return [text, Table(lines), *list_missed_targets(result)]
 
 
-def certified(result: Result) -> list[Part]:
+def report_certificates(result: Result) -> list[Part]:
     rows = [(Case(**row["case"]), row) for row in result["rows"]]
-    return [conditions(result), closed_table(rows), *promises(result)]
+    return [closed_table(rows), *list_missed_targets(result)]
 
 
-def grown(result: Result) -> list[Part]:
-    lines = [["", "measured", "limit"]]
+def tabulate_figures(result: Result) -> list[Part]:
+    lines = [["", "measured", "target"]]
     for row in result["rows"]:
-        value, bound = row["value"], row["at most"]
+        value, target = row["value"], row["at most"]
         shown = f"{value:,}" if isinstance(value, int) else f"{value:,.2f}"
-        lines.append([row["name"], shown, f"{bound:,.2f}" if bound else ""])
-    text = f"One process without a network, with {result['method']['certificates']:,} stored certificates, and then with as many revoked ones:"
-    return [conditions(result), text, Table(lines), *promises(result)]
+        lines.append([row["name"], shown, f"{target:,g}" if target else ""])
+    return [result["method"]["description"], Table(lines), *list_missed_targets(result)]
 
 
-def credentialed(result: Result) -> list[Part]:
-    return [conditions(result), users_table(result["method"], result["row"]), *promises(result)]
+def report_credentials(result: Result) -> list[Part]:
+    return [users_table(result["method"], result["row"]), *list_missed_targets(result)]
 
 
 def users_table(method: dict[str, Any], row: dict[str, Any]) -> Table:
@@ -205,21 +203,40 @@ def users_table(method: dict[str, Any], row: dict[str, Any]) -> Table:
 
 
 KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
-    ("compare", "Comparison with OpenBao", compared),
-    ("certificates", "PKI comparison with OpenBao", certified),
-    ("authority", "A large CA", grown),
-    ("databases", "Dynamic database credentials", credentialed),
-    ("profile", "CPU profile", profiled),
-    ("scale", "Scaling", scaled),
-    ("failover", "Failover", failed_over),
-    ("storm", "Reads during a login storm", stormed),
-    ("soak", "Soak test", soaked),
+    ("compare", "Comparison with OpenBao", report_comparison),
+    ("certificates", "PKI comparison with OpenBao", report_certificates),
+    ("databases", "Dynamic database credentials", report_credentials),
+    ("profile", "CPU profile", report_profile),
+    ("scale", "Scaling", report_scaling),
+    ("failover", "Failover", report_failover),
+    ("storm", "Reads during a login storm", report_storm),
+    ("soak", "Soak test", report_soak),
     ("micro", "Microbenchmarks", parts),
 )
 
 
+HEADLINE = (Case("kv-read"), Case("kv-write"), Case("encrypt"), Case("login"))
+
+
+def build_headline(run: dict[str, Result]) -> Section:
+    rows = {Case(**row["case"]): row for row in run["compare"]["rows"]}
+    lines = [["", "Strongroom", "OpenBao"]]
+    for case in HEADLINE:
+        rates = (f"{rows[case][peer]['per_second']:,.0f}" for peer in ("strongroom", "openbao"))
+        lines.append([f"`{case.workload}` on one node, requests/s", *rates])
+    if "failover" in run:
+        medians = {row["peer"]: f"{row['median_ms']:,.0f}" for row in run["failover"]["rows"] if not row["secrets"]}
+        lines.append(["Failover of three nodes, median ms", medians["strongroom"], medians["openbao"]])
+    missed = sum(len(result.get("missed", ())) for result in run.values())
+    verdict = "Each section lists the targets that it missed." if missed else "All targets were met."
+    return Section("Summary", [Table(lines), describe_conditions(run["compare"]), verdict])
+
+
 def sections() -> list[Section]:
-    """A section for each kind of measurement that has results, of the newest ones."""
-    found = [Section(title, make(result)) for kind, title, make in KINDS if (result := newest(kind))]
-    words = [["workload", "request"], *([one.name, one.summary] for one in EVERY.values())]
-    return [*found, Section("Workloads", [Table(words)])]
+    """Build the summary, and a section for each result of the current run."""
+    run = load_current_run()
+    kinds = [(run[kind], title, build) for kind, title, build in KINDS if kind in run]
+    kinds += [(result, result["title"], tabulate_figures) for result in run.values() if "title" in result]
+    details = [Section(title, [f"Command: `{result['command']}`", *build(result)]) for result, title, build in kinds]
+    workloads = [["workload", "request"], *([one.name, one.summary] for one in EVERY.values())]
+    return [build_headline(run), *details, Section("Workloads", [Table(workloads)])]
