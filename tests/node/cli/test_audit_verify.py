@@ -49,3 +49,10 @@ def test_an_archive_and_standard_input(strongroom, log):
     assert strongroom("audit", "verify", "-archive", "-", stdin=data).code == 0
     assert "no record" in strongroom("audit", "verify", "-").err
     assert "No such file" in strongroom("audit", "verify", "/nonexistent").err
+
+
+def test_a_record_that_is_being_written_is_awaited(strongroom, log, monkeypatch):
+    complete = log[1].read_bytes()
+    log[1].write_bytes(complete[:-10])
+    monkeypatch.setattr("time.sleep", lambda _: log[1].write_bytes(complete))
+    assert "Success! 5 records" in strongroom("audit", "verify", *map(str, log)).out

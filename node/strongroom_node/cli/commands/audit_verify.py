@@ -1,8 +1,9 @@
 """`audit verify`: check an audit log against its own hash chain and the chain links stored in the cluster."""
 
+import time
 from collections.abc import Iterator
 from contextlib import nullcontext
-from typing import Any, Final
+from typing import IO, Any, Final
 
 from strongroom_node.audit.chain import verify
 from strongroom_node.cli.command import MANY, Command
@@ -13,6 +14,13 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.table import format_table
 
 _ERROR_PREFIX: Final = "Error verifying the audit log"
+_WRITE_GRACE_SECONDS: Final = 0.5
+
+
+def _complete_line(start: bytes, file: IO[bytes]) -> bytes:
+    """Wait for the rest of an unterminated line. A reader of a live log can see part of a write in progress."""
+    time.sleep(_WRITE_GRACE_SECONDS)
+    return start + file.readline()
 
 
 class _Lines:
@@ -31,7 +39,7 @@ class _Lines:
                 with nullcontext(self._stdin) if path == "-" else open(path, "rb") as file:  # noqa: PTH123
                     for line in file:
                         count += 1
-                        yield line
+                        yield line if line.endswith(b"\n") else _complete_line(line, file)
             except OSError as error:
                 raise CommandFailed(f"{_ERROR_PREFIX}: {path}: {error.strerror}") from error
 
